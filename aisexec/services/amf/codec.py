@@ -114,7 +114,7 @@ AMF_ENTRY = Layout(AmfEntry, align=0)
 _HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED = 1, 2, 3, 4
 # Flags of a hello, in `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
-# Capabilities that every supported release has. Release 1.3.4 still reads them, so they must be sent.
+# Capability flags that all supported releases set. They must be sent, because release 1.3.4 reads them.
 _HELLO_CAPABILITIES, _TRACKS_CONFLICTS = 1 | 16 | 32, 1
 # Values and flags of `detail` in CLEAN, FAILED and ATTRIBUTE.
 _LEAVING = 1
@@ -320,14 +320,16 @@ def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
         number, since, unit, instance, text_size, kind, detail, flags = AMF_ENTRY.unpack(packed, at)
         at += AMF_ENTRY.size
         if kind not in kinds or at + text_size > len(packed):
-            raise AnomalyError(f"state: entry {kind} with {text_size} bytes of text")
+            raise AnomalyError(
+                f"AMF snapshot entry has an unknown kind ({kind}) or truncated text ({text_size} bytes)"
+            )
         text = packed[at : at + text_size].decode("utf-8", "replace")
         at += text_size
         yield SnapshotEntry(kinds[kind], unit, instance, detail, flags, number, since, text)
 
 
 def snapshot(table: Table) -> Iterator[SnapshotEntry]:
-    """Yield the table's contents, omitting default values and preserving the order of its dictionaries."""
+    """Yield the table's contents as snapshot entries, in dictionary order. Default values are omitted."""
     entry, kind = SnapshotEntry, EntryKind
     yield entry(kind.CLUSTER, detail=table.phase, number=table.last_serial, since=table.admin_time)
     for nodeid, node in table.nodes.items():

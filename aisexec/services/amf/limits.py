@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 GROUPS_PER_MESSAGE: Final = 8
-"""The most groups scheduled after one delivered message, so that scheduling does not hold up the token."""
+"""The most groups to schedule per delivered message. The limit keeps scheduling from delaying the token."""
 
 HISTORY_MAX: Final = 200
 """The number of events that the table's history keeps."""
@@ -14,19 +14,19 @@ TEXT_MAX: Final = 200
 """The most bytes of a reason or note in a message. Longer texts are truncated."""
 
 AMF_UNSENT_MAX: Final = 65_536
-"""The number of messages waiting for room in the send queue at which AMF's outbox counts as full."""
+"""AMF's outbox is full when this many messages are waiting for room in the send queue."""
 
 AMF_UNSENT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The total size of waiting messages at which AMF's outbox counts as full."""
+"""AMF's outbox is full when its waiting messages total this many bytes."""
 
 ATTRIBUTE_BYTES_MAX: Final = 4096
-"""The largest request that sets a node attribute, including its name and value."""
+"""The maximum size in bytes of a request that sets a node attribute, including name and value."""
 
 ATTRIBUTES_MAX: Final = 10_000
 """The most node attributes in the whole cluster."""
 
 STEPS_AT_ONCE_MAX: Final = 100
-"""The most steps that a unit takes without waiting before it yields to the event loop."""
+"""The most steps that a unit may take in a row before it must yield to the event loop."""
 
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""

@@ -1,10 +1,10 @@
-"""The contents of amf.conf as one immutable value, equal on all nodes whose files mean the same.
+"""The parsed amf.conf as one immutable value. Files with the same meaning give equal values.
 
 Entities are identified by their index in `Cluster`. The terms are the SA Forum's: a service unit is a set of
 components on one node, and a service instance is work that is assigned to units. Times are in seconds.
 
-The configuration digest is computed from `repr`, so renaming a class, field or enum member here would keep
-this release from running services together with the previous one.
+Do not rename a class, field or enum member here. The configuration digest is computed from `repr`, and nodes
+with different digests do not run services together, so a rename would break rolling upgrades.
 """
 
 from __future__ import annotations
@@ -14,22 +14,25 @@ from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
 
 ALL: Final = 0
-"""As a number of copies or assignments, ALL means no limit."""
+"""The value that means "no limit" for a number of copies or assignments."""
 
 OCF_ROOT: Final = "/usr/lib/ocf"
 """The directory of OCF resource agents and their shell libraries."""
 
 
 def added(default: Any) -> Any:
-    """Declare a field that is left out of the digest while it has its default value.
+    """Declare a field that is left out of the configuration digest while it has its default value.
 
-    A release can then add the field and still agree with its predecessor during a rolling upgrade.
+    A new release can then add the field and still compute the same digest as the previous release.
     """
     return field(default=default, metadata={"added": True})
 
 
 class Described:
-    """A base class whose `repr`, the input to the digest, omits `added` fields that have their defaults."""
+    """A base class that provides the `repr` from which the configuration digest is computed.
+
+    Fields declared with `added` are omitted while they have their default values.
+    """
 
     __slots__ = ()
 
@@ -111,7 +114,7 @@ class Check(NamedTuple):
 
 
 class Allowance(NamedTuple):
-    """A limit of `most` events within `period` seconds of the first one."""
+    """A rate limit: at most `most` events within `period` seconds, counted from the first event."""
 
     most: int
     period: float
@@ -141,9 +144,9 @@ class Component(Described):
     healthchecks: tuple[Check, ...] = ()
     times: Times = DEFAULT_TIMES
     attempts: int = 2
-    """The number of attempts to start the component without the configured `pause`."""
+    """The number of start attempts that are made without waiting for `pause`."""
     late_attempts: int = 0
-    """The number of further attempts, each after `pause` seconds."""
+    """The number of additional start attempts after `attempts`. Each waits `pause` seconds first."""
     pause: float = 1.0
     level: int = 0
     """The instantiation level. Components with lower levels start first."""
@@ -155,7 +158,7 @@ class Component(Described):
     both: bool = False
     """True if the component can be active for some CSIs and standby for others at the same time."""
     types: tuple[str, ...] = ()
-    """The CSI types that the component can serve. If empty, it serves the type with its own name."""
+    """The CSI types that the component can serve. If empty, the only type is the component's name."""
     user: str = added("")
     """The NAME or NAME:GROUP that the component's commands run as. Empty means root."""
     directory: str = added("/")
@@ -165,17 +168,20 @@ class Component(Described):
     mount: tuple[str, str, str, str] = added(("", "", "", ""))
     """The device, directory, type and options of a file system, as in `programs.Mount`."""
     carries: bool = added(False)
-    """True if file systems depend on the component, so that the guard stops it after unmounting them."""
+    """True if file systems depend on the component. The guard unmounts them before it stops the component."""
     instance: str = added("")
-    """The label of the only service instance that the component runs for. Empty means every instance."""
+    """If set, the component runs only for the service instance with this label; otherwise for all."""
     prepare: tuple[str, ...] = added(())
     """A command that must succeed before each start."""
     standby: bool = added(False)
-    """True if the component also runs while its unit is standby."""
+    """True if the component runs in a standby unit as well as in an active one."""
     promotes: bool = added(False)
-    """True if the component is a replica, which its agent promotes while its unit is active."""
+    """True if the component is a replica: its OCF agent promotes it when the unit becomes active."""
     on_demand: bool = added(False)
-    """True if the component's proxy starts it only with an active assignment (non-pre-instantiable)."""
+    """True if the proxy starts the component only when it gets an active assignment.
+
+    The SA Forum calls such a component non-pre-instantiable.
+    """
 
     @property
     def systemd_unit(self) -> str:
@@ -185,8 +191,7 @@ class Component(Described):
 
     @property
     def key(self) -> str:
-        """A hash by which a restarted daemon recognises a component that was started with the same settings.
-        """
+        """A hash of the component's settings. A restarted daemon uses it to detect changed settings."""
         from hashlib import blake2b  # imported late, because most nodes have no amf.conf
 
         return blake2b(repr(self).encode("utf-8", "surrogateescape"), digest_size=8).hexdigest()
@@ -207,7 +212,7 @@ class Unit(Described):
     components: tuple[Component, ...]
     """The components in the order in which they start."""
     in_order: bool = added(False)
-    """True if each component depends on the earlier ones, and is restarted when one of them fails."""
+    """True if each component depends on the earlier ones, so that a failure also restarts the later ones."""
 
     @property
     def is_sa_aware(self) -> bool:
@@ -221,7 +226,7 @@ class Unit(Described):
 
 
 class Part(NamedTuple):
-    """A component service instance (CSI): the share of a service instance that one component serves."""
+    """A component service instance (CSI): the part of a service instance's work that one component does."""
 
     name: str
     type: str = ""
@@ -269,7 +274,7 @@ class Group(Described):
     component_restarts: Allowance = COMPONENT_RESTARTS
     unit_restarts: Allowance = UNIT_RESTARTS
     repairs: Allowance = REPAIRS
-    """How often a failed unit stays eligible for assignments without a repair."""
+    """How many times a failed unit is repaired automatically, and so stays eligible for assignments."""
     adjusts: bool = False
     """True if instances fail back to their preferred units automatically."""
     beside: tuple[int, ...] = added(())

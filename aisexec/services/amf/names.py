@@ -20,7 +20,7 @@ class EntityRef(NamedTuple):
 
 
 def decode_name(name: SaName) -> str:
-    """Decode a name from a client's request. Raise BadMessageError if it is malformed."""
+    """Decode a name from a client's request. Raise BadMessageError if the name is malformed."""
     try:
         return name_of(name).decode("utf-8", "surrogateescape")
     except ValueError as error:
@@ -33,7 +33,7 @@ def short_name(name: str) -> str:
 
 
 def resource_name(component: str) -> str:
-    """Return the name under which OCF agents know a component. They use it in file and attribute names."""
+    """Return a component's OCF resource name, which agents use in file names and attribute names."""
     name, *_, application = (part.partition("=")[2] for part in component.split(","))
     return re.sub(r"[^\w.@-]", "-", f"{application}.{name}")
 
@@ -44,9 +44,10 @@ def in_words(value: Enum) -> str:
 
 
 def find_entity(cluster: Cluster, name: str) -> EntityRef | None:
-    """Return the entity with this name, or None if it is unknown or ambiguous.
+    """Return the entity with this name, or None if the name is unknown or ambiguous.
 
-    Nodes and instances take precedence over groups and units with the same short name. `web/alpha` is a unit.
+    Nodes and instances take precedence over groups and units with the same short name. A unit can also be
+    named as GROUP/UNIT, for example `web/alpha`.
     """
     everything = list(_all(cluster))
     for full, _, named in everything:
@@ -81,7 +82,7 @@ def name_of_entity(cluster: Cluster, named: EntityRef) -> str:
 
 
 def units_of(cluster: Cluster, named: EntityRef) -> list[int]:
-    """Return the units that belong to an entity or can serve it."""
+    """Return the units of a cluster, node, group or unit. For an instance, return its group's units."""
     match named.entity:
         case Entity.NODE:
             return [unit.number for unit in cluster.units if unit.nodeid == named.number]

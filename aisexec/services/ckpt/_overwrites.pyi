@@ -16,7 +16,7 @@ class OverwriteRequests:
         outbox: Outbox,
         others: Callable[[Client, bytes], None],
     ) -> None:
-        """`others` is the Python handler, which receives all other requests untouched."""
+        """Create the handler. Requests that the fast path cannot handle go to the Python handler `others`."""
     def __call__(self, client: Client, message: bytes) -> None: ...
 
 class OverwriteMessages:
@@ -33,5 +33,5 @@ class OverwriteMessages:
         outbox: Outbox,
         others: Callable[[int, bytes], None],
     ) -> None:
-        """`others` is the Python handler, which receives all other messages untouched."""
+        """Create the handler. Messages that the fast path cannot handle go to the Python handler `others`."""
     def __call__(self, nodeid: int, message: bytes) -> None: ...

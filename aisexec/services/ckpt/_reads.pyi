@@ -7,5 +7,5 @@ class ReadRequests:
     """Compiled handler of CkptRequest.READ. It answers single-section reads as `Queries.read` does."""
 
     def __init__(self, context: Context, requests: Requests, others: Callable[[Client, bytes], None]) -> None:
-        """`others` is the Python handler, which receives all other requests untouched."""
+        """Create the handler. Requests that the fast path cannot handle go to the Python handler `others`."""
     def __call__(self, client: Client, message: bytes) -> None: ...

@@ -11,8 +11,10 @@ class SectionState:
     """The fields of `state.Section` that the compiled fast paths use."""
 
     data: Buffer | None
-    """The section's data, or None until it has been transferred to this node. It may be a view of a message.
-    Only a bytearray is modified in place, so data shared with others never changes.
+    """The section's data, or None until it has been transferred to this node.
+
+    The data may be a view of a received message. Only a bytearray is modified in place, so shared data never
+    changes.
     """
     size: int
     expiration: int
@@ -22,7 +24,7 @@ class SectionState:
     revision: int
     """Identifies the content: equal revisions of a section have equal data."""
     log: list[tuple[int, Buffer]] | None
-    """Writes (offset and bytes) to replay on the data that is being fetched; None if it is not."""
+    """While the section's data is being fetched, the writes (offset, bytes) to replay on it; else None."""
 
 class CheckpointState:
     """The fields of `state.Checkpoint` that the compiled fast paths use."""
@@ -44,7 +46,7 @@ class CheckpointState:
     incoming: Incoming | None
     """The progress of the transfer to this node, or None if the local copy is complete."""
     snapshots: int
-    """Number of section indexes being sent to other nodes. While not 0, sections are copied on write."""
+    """The number of section indexes being sent to other nodes. While it is above 0, writes copy sections."""
 
 class OutboxState:
     """The fields of `outbox.Outbox` that the compiled fast paths use."""
@@ -55,11 +57,17 @@ class OutboxState:
     closed: bool
     """True while the services synchronise. Nothing is sent then."""
     epoch: int
-    """The epoch of all nodes, or -1 until they have merged. Operations of another epoch are discarded."""
+    """The epoch that the nodes agreed on in the last merge, or -1 until that merge has finished.
+
+    Operations from any other epoch are discarded.
+    """
     safe: bool
     """True if every operation uses safe delivery (ckpt.guarantee: safe)."""
     transitional: bool
-    """True from a ring change until it is synchronised. Other members may deliver other operations then."""
+    """True from a ring change until synchronisation ends.
+
+    During that time, the members do not necessarily deliver the same operations.
+    """
 
 class Pending:
     """An operation that this node has submitted and not yet applied."""

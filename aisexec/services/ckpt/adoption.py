@@ -15,9 +15,10 @@ from aisexec.services.ckpt.state import Checkpoint
 def adopt(
     registry: Registry, result: MergeResult, *, nodeid: int, members: frozenset[int], mark: int, now: float
 ) -> None:
-    """Replace the registry's checkpoints with those that the merge has kept. Some may lack their content.
+    """Replace the registry's checkpoints with those chosen by the merge.
 
-    `nodeid` is this node. `mark` becomes Checkpoint.idle_mark and must be the same on all nodes.
+    The content of some may still have to be fetched. `nodeid` is this node. `mark` becomes
+    Checkpoint.idle_mark and must be the same on all nodes.
     """
     if result.agreed is not None:
         for known in registry.table:
@@ -69,7 +70,7 @@ def _is_complete(checkpoint: Checkpoint) -> bool:
 
 
 def _known(kept: Kept, candidates: Iterable[Checkpoint], complete: bool) -> Checkpoint | None:
-    """Return the local copy of the chosen version, complete or partly transferred, if there is one."""
+    """Return the local copy that has the version chosen by the merge, or None. It may be incomplete."""
     for checkpoint in candidates:
         incoming = checkpoint.incoming
         usable = _is_complete(checkpoint) if complete else incoming is not None and incoming.has_index
@@ -79,7 +80,10 @@ def _known(kept: Kept, candidates: Iterable[Checkpoint], complete: bool) -> Chec
 
 
 def _new(kept: Kept, candidates: Iterable[Checkpoint]) -> Checkpoint:
-    """Return an empty checkpoint to transfer into. It keeps the best local copy until it is complete."""
+    """Return an empty checkpoint that will receive a transfer.
+
+    Its `previous` field holds the newest complete local copy until the transfer has finished.
+    """
     checkpoint = Checkpoint(kept.head.id, kept.head.name, kept.head.attributes)
     checkpoint.incoming = Incoming(checkpoint)
     complete = [one for one in candidates if _is_complete(one)]

@@ -1,7 +1,7 @@
-"""Encodes the messages of the checkpoint service as 1.3.4 does.
+"""Encodes and decodes the messages of the checkpoint service, in the format of release 1.3.4.
 
 Decoders raise BadMessageError for malformed input. The fast path in _overwrites.pyx has its own copy of
-CKPT_OP, and the journal stores heads in the encoding defined here.
+CKPT_OP. The journal also uses this encoding for checkpoint metadata (`Head`).
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ from aisexec_ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
 from aisexec_ipc.layouts.sa import NAME_MAX
 
 PROTOCOL_VERSION: Final = 2
-"""The last byte of a digest. A digest with a lower version, or with none, comes from an outdated release."""
+"""The protocol version, which ends every digest. Outdated releases send a lower one or none."""
 
 HASH_SIZE: Final = 16
 _IDLE_MAX: Final = 1e10
-"""The longest idle time in seconds that a head may claim."""
+"""The longest idle time, in seconds, that is accepted in a checkpoint's metadata."""
 
 
 # In these layouts, `creator` and `created` are the two fields of a CheckpointId.
@@ -97,7 +97,7 @@ CKPT_ANSWER = Layout(CkptAnswer, align=0)
 CKPT_QUORUM = Layout(CkptQuorum, align=0)
 
 AT: Final = CKPT_OP.size
-"""The offset of the client's request, or of another body, in an operation."""
+"""The offset in an operation message at which its body, usually the client's request, begins."""
 
 _EXPIRED = struct.Struct("<qI")
 _IDLE_MARK = struct.Struct("<Q")
@@ -126,7 +126,7 @@ def _header(function: Function, size: int) -> ExecHeader:
 def pack_operation(
     function: int, checkpoint: CheckpointId, epoch: int, serial: int, time: int, body_size: int
 ) -> bytes:
-    """Encode an OperationHeader. This runs for every change, so it takes the fields and not the tuple."""
+    """Encode an OperationHeader. For speed, this takes the fields separately and not as a tuple."""
     return _pack_op(_FIRST_ID + function, AT + body_size, checkpoint[0], epoch, checkpoint[1], serial, time)
 
 
@@ -150,7 +150,7 @@ def unpack_expired(message: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def pack_idle_mark(mark: int) -> bytes:
-    """Encode the body of EXPIRE_CHECKPOINT: the Checkpoint.idle_mark of the period that has run out."""
+    """Encode the body of EXPIRE_CHECKPOINT. `mark` identifies the idle period that has expired."""
     return _IDLE_MARK.pack(mark)
 
 
@@ -213,12 +213,12 @@ def unpack_digest(body: Buffer) -> Digest | None:
 
 
 def pack_quorate_change(change: QuorateChange) -> bytes:
-    """Encode the `quorate_change` that follows a head."""
+    """Encode a checkpoint's `quorate_change`, which is sent directly after its `Head`."""
     return _QUORATE_CHANGE.pack(*change)
 
 
 def pack_head(head: Head) -> bytes:
-    """Encode a head without its `quorate_change`. Equal heads have equal encodings."""
+    """Encode a checkpoint's `Head` except for `quorate_change`. Equal values have equal encodings."""
     return pack_fields(*head[:-1])
 
 
@@ -235,7 +235,7 @@ def pack_fields(
     name: bytes,
     version: Version,
 ) -> bytes:
-    """Encode the fields of a head without building a Head. This runs for every durable commit."""
+    """Encode the fields of a `Head`. For speed, this takes the fields separately and not as a tuple."""
     fixed = _FIXED.pack(
         *ident, flags, *replaced_by, last_update, used, idle, idle_mark, active, *attributes,
         len(name), len(version),
@@ -244,12 +244,12 @@ def pack_fields(
 
 
 def pack_heads(heads: Iterable[Head]) -> bytes:
-    """Encode a list of heads, which is then sent in SYNC messages."""
+    """Encode the metadata of several checkpoints, to be sent in SYNC messages."""
     return b"".join(pack_head(head) + pack_quorate_change(head.quorate_change) for head in heads)
 
 
 def unpack_heads(body: bytes) -> Iterator[Head]:
-    """Yield the heads in `body`, each of which is followed by its `quorate_change`."""
+    """Yield the checkpoint metadata (`Head`) that `pack_heads` has encoded in `body`."""
     at = 0
     while at < len(body):
         fields = _FIXED.unpack(payload(body, at, _FIXED.size))
@@ -279,7 +279,7 @@ def unpack_heads(body: bytes) -> Iterator[Head]:
 
 
 def _unpack_version(entries: bytes) -> Version:
-    """Decode a version vector. Reject a huge serial number, from which its node would have to count on."""
+    """Decode a version vector. Reject serial numbers above SERIAL_MAX, which could later overflow."""
     version = dict(_COUNT.iter_unpack(entries))
     if max(version.values(), default=0) > SERIAL_MAX:
         raise BadMessageError(f"serial number {max(version.values())} is out of range")
@@ -323,13 +323,13 @@ def unpack_complete(message: bytes) -> Complete:
 
 
 def pack_answer(function: Function, ident: CheckpointId, tag: Tag, body: bytes, *, last: bool) -> list[bytes]:
-    """Encode an INDEX or DATA message around a body of packed entries, packed pieces or a packed summary."""
+    """Encode an INDEX or DATA message. `body` holds encoded index entries, data pieces or a summary."""
     header = _header(function, CKPT_ANSWER.size + len(body))
     return [CKPT_ANSWER.pack(CkptAnswer(header, ident.nodeid, tag[0], ident.serial, tag[1], last)), body]
 
 
 def pack_entry(entry: Entry) -> bytes:
-    """Encode one section of an index."""
+    """Encode the index entry of one section."""
     return _ENTRY.pack(*entry[1:], len(entry.key)) + entry.key
 
 
@@ -340,7 +340,7 @@ def pack_summary(summary: Summary) -> bytes:
 
 
 def pack_piece(piece: Piece) -> tuple[bytes, Buffer]:
-    """Return the encoded header of a piece, and its data without copying it."""
+    """Return the encoded header of a piece of section data, and the data itself, which is not copied."""
     return _PIECE.pack(piece.ordinal, piece.total, piece.offset, len(piece.data)), piece.data
 
 

@@ -94,7 +94,7 @@ class Ckpt(Service):
         self._sender, self._receiver = self._transfer.sender, self._transfer.receiver
         self._requests.on_client_waiting = self._transfer.on_client_waiting
         self._persistence: Persistence | None = None
-        """None if the node has no durable-state service, so that no checkpoint can be durable."""
+        """The persistence layer, or None if the node has no durable-state service."""
         if durable is not None:
             self._persistence = self._requests.persistence = Persistence(
                 context, self.registry, self._outbox, durable, self._answer_deferred, self._requests.retry
@@ -123,7 +123,7 @@ class Ckpt(Service):
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Return the handlers of all saCkpt calls, with the compiled fast paths in front."""
+        """Return the handlers of all saCkpt calls. Overwrites and reads try a compiled fast path first."""
         table = dict(self._requests.table())
         plain = table[CkptRequest.OVERWRITE]
         quick = OverwriteRequests(
@@ -237,7 +237,7 @@ class Ckpt(Service):
         return handle
 
     def _hold(self, checkpoint: Checkpoint, function: int, nodeid: int, message: bytes) -> bool:
-        """Return True if the operation cannot be applied yet, because the section index is still missing."""
+        """Buffer an operation and return True if the checkpoint's section index has not arrived yet."""
         incoming = checkpoint.incoming
         assert incoming is not None
         if incoming.has_index:
@@ -248,7 +248,10 @@ class Ckpt(Service):
         return True
 
     def _discard(self, nodeid: int, serial: int) -> None:
-        """Discard a delivered operation. If it is ours, resend it, or fail it if its checkpoint is gone."""
+        """Discard a delivered operation.
+
+        If this node sent the operation, resend it, or fail it if its checkpoint no longer exists.
+        """
         pending = self._outbox.pop(serial) if nodeid == self.context.nodeid else None
         if pending is None:
             return
@@ -271,7 +274,11 @@ class Ckpt(Service):
     def _answer_now(
         self, nodeid: int, serial: int, error: CsError = CsError.OK, opened: Checkpoint | None = None
     ) -> None:
-        """Answer the client at once, even during a ring change: each node reports its own opens in a sync."""
+        """Answer the client at once, even during a ring change.
+
+        Opens and closes are never rolled back, because each node reports its own open counts in the next
+        sync.
+        """
         if nodeid == self.context.nodeid and (pending := self._outbox.pop(serial)) is not None:
             self._requests.on_applied(pending, error, opened=opened)
 
@@ -292,7 +299,7 @@ class Ckpt(Service):
                 persistence.wait(one)
 
     def _answer_deferred(self, one: Undecided, error: CsError) -> None:
-        """Answer a durable operation that has been committed or refused."""
+        """Answer the client of a durable operation, once the operation has been committed or refused."""
         opened = self.registry.table.get(one.changed) if one.creates else None
         self._requests.on_applied(one.pending, error, one.detail, opened=opened)
 
@@ -321,7 +328,7 @@ class Ckpt(Service):
             self._answer_now(nodeid, operation.serial, error, opened)
             return
         if opened is known:
-            # so that a deletion in another partition does not cover it
+            # Advance the version, so that a deletion in another partition does not remove the checkpoint.
             opened.version[nodeid] = operation.serial
         persistence.add(opened)
         if opened is known or nodeid != self.context.nodeid:
@@ -386,7 +393,7 @@ class Ckpt(Service):
             self.registry.remove(checkpoint)
 
     def _submit_expiry(self, checkpoint: Checkpoint, function: Function, body: bytes) -> None:
-        """Multicast an expiry operation without tracking it. Expiry repeats it for as long as it is due."""
+        """Multicast an expiry operation, bypassing the outbox. `Expiry` resends it if necessary."""
         if self._outbox.closed or (function is Function.EXPIRE_CHECKPOINT and self.registry.keeps_idle):
             return
         if self._is_frozen(checkpoint):
@@ -405,7 +412,7 @@ class Ckpt(Service):
     # ------------------------------------------------------------- synchronisation
 
     def on_configuration(self, change: Configuration) -> None:
-        """Note a ring change. From the transitional configuration on, members' deliveries may differ."""
+        """Handle a ring change. Until the next sync ends, members may deliver different operations."""
         self._quorum.end()
         self._outbox.transitional = True
         if self._persistence is not None:
@@ -420,7 +427,7 @@ class Ckpt(Service):
         self._sender.stop()
 
     def sync_process(self) -> bool:
-        """Exchange digests and heads, then merge. Each call does one bounded step."""
+        """Exchange checkpoint digests and metadata, then merge. Each call does a bounded amount of work."""
         if self._merging is None:
             sent = self._exchange.advance(self._heads, self._digest)
             if not sent or not self._exchange.is_complete:
@@ -447,7 +454,7 @@ class Ckpt(Service):
         self._exchange.on_message(nodeid, message)
 
     def _merge_steps(self) -> Iterator[bool]:
-        """Merge in steps short enough not to delay the token. Yields False after each but the last."""
+        """Merge in short steps, so as not to delay the token. Yields False between the steps."""
         for warning in self._exchange.read_heads():
             if warning is not None:
                 self.context.log(LOG_WARNING, warning)
@@ -485,7 +492,7 @@ class Ckpt(Service):
             )
 
     def _redirect(self, moved: Mapping[CheckpointId, CheckpointId]) -> None:
-        """Point client handles and pending operations at the checkpoints that have replaced theirs."""
+        """Update client handles and pending operations whose checkpoint the merge has replaced."""
         table = self.registry.table
 
         def successor(old: Checkpoint | None) -> Checkpoint | None:

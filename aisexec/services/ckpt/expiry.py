@@ -1,7 +1,8 @@
-"""Deletes expired sections, and unused checkpoints whose retention has run out.
+"""Deletes expired sections, and unused checkpoints whose retention time has run out.
 
-Every node runs the timers. The lowest node with a complete copy multicasts the deletion, which takes effect
-on delivery unless the expiration time has changed or the checkpoint was opened since.
+Every node runs the timers, but only the lowest node with a complete copy multicasts the deletion. The
+deletion is ignored on delivery if the expiration time has changed or the checkpoint has been opened in the
+meantime.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ RESOLUTION: Final = 0.05
 """Minimum delay of the expiry timer in seconds."""
 
 WAIT_MAX: Final = 60.0
-"""Maximum delay of the expiry timer in seconds, because the wall clock may be set in the meantime."""
+"""Maximum delay of the expiry timer in seconds. It bounds the error if the wall clock is changed."""
 
 RETRY_INTERVAL: Final = 1.0
 """Seconds after which a deletion that has not taken effect is multicast again."""
@@ -30,7 +31,7 @@ BATCH_MAX: Final = 256
 """Maximum number of sections that one operation deletes."""
 
 SPARE: Final = 1024
-"""Number of stale entries that a heap may hold, beyond one per section, before it is rebuilt."""
+"""A heap is rebuilt when its stale entries outnumber the checkpoint's sections by more than this."""
 
 
 Submit = Callable[[Checkpoint, Function, bytes], None]
@@ -40,7 +41,7 @@ class Expiry:
     """The expiry timers of all checkpoints, on the monotonic clock."""
 
     def __init__(self, context: Context, table: Table, submit: Submit) -> None:
-        """`submit` multicasts an operation on a checkpoint with the given body."""
+        """Create the timers. `submit` multicasts an expiry operation for a checkpoint."""
         self._context = context
         self._table = table
         self._submit = submit
@@ -61,13 +62,13 @@ class Expiry:
             self._watch(checkpoint, self._delay(expiration))
 
     def watch_idle(self, checkpoint: Checkpoint) -> None:
-        """Schedule the end of the retention if no client has the checkpoint open."""
+        """Schedule a checkpoint's deletion at the end of its retention time, unless a client has it open."""
         due = _idle_until(checkpoint)
         if due is not None:
             self._watch(checkpoint, due - self._context.now)
 
     def watch_all(self, checkpoint: Checkpoint) -> None:
-        """Schedule all timers of a checkpoint whose sections are new to this node."""
+        """Schedule the retention and section timers of a checkpoint whose sections have just arrived here."""
         checkpoint.watched = True
         self._times[checkpoint] = _times(checkpoint)
         self.watch_idle(checkpoint)
@@ -113,7 +114,7 @@ class Expiry:
         if self.is_coordinator(checkpoint):
             if ends:
                 self._submit(checkpoint, Function.EXPIRE_CHECKPOINT, pack_idle_mark(checkpoint.idle_mark))
-            if expired:  # sections expire even without quorum, when the checkpoint is kept
+            if expired:  # Without quorum an unused checkpoint is kept, but its sections still expire.
                 self._submit(checkpoint, Function.EXPIRE_SECTIONS, pack_expired(expired))
         if ends or expired:
             self._watch(checkpoint, RETRY_INTERVAL)
@@ -135,7 +136,10 @@ class Expiry:
         return expired
 
     def is_coordinator(self, checkpoint: Checkpoint) -> bool:
-        """Return True on the lowest node with a complete copy, which sends expiries and answers fetches."""
+        """Return True if this is the lowest node with a complete copy of the checkpoint.
+
+        That node sends the checkpoint's expiry operations and answers requests for its data.
+        """
         return self._context.nodeid == min(self.aisexec_members - checkpoint.missing_on, default=0)
 
 

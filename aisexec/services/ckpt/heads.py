@@ -31,7 +31,7 @@ def flags_of(checkpoint: Checkpoint) -> int:
 
 
 def head_of(checkpoint: Checkpoint, now: float, replaced_by: CheckpointId = NO_CHECKPOINT) -> Head:
-    """Return the head of a local checkpoint. `now` is on the same clock as `idle_since`."""
+    """Return the `Head` (metadata) of a local checkpoint. `now` is the monotonic time."""
     return Head(
         id=checkpoint.id,
         flags=flags_of(checkpoint),
@@ -49,7 +49,7 @@ def head_of(checkpoint: Checkpoint, now: float, replaced_by: CheckpointId = NO_C
 
 
 class Tombstone(NamedTuple):
-    """The record of a deleted checkpoint. It stops a returning node from bringing the checkpoint back."""
+    """The record of a deleted checkpoint. It keeps a rejoining node from restoring the checkpoint."""
 
     id: CheckpointId
     unlinked: bool
@@ -64,7 +64,7 @@ _NO_ATTRIBUTES: Final = CkptAttributes(0, 0, 0, 0, 0, 0)
 
 
 def head_of_tombstone(tombstone: Tombstone) -> Head:
-    """Return the head that represents a tombstone in a sync."""
+    """Convert a tombstone to the `Head` that is sent for it during synchronisation."""
     flags = DELETED | (UNLINKED if tombstone.unlinked else 0)
     return Head(
         tombstone.id,

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from aisexec.icmap import Icmap
 
 CKPT_PART_BYTES: Final = 32 * 1024
-"""Size of one message of a sync or state transfer, which takes one or two token visits to send."""
+"""Maximum size of one sync or state-transfer message. Sending one takes one or two token visits."""
 
 CKPT_FETCH_BYTES: Final = 256 * 1024
 """Maximum section data that one FETCH requests, unless a single section is larger."""
@@ -20,19 +20,19 @@ CKPT_FETCH_IDS_BYTES: Final = 8 * 1024
 """Maximum total size of the section ids in one FETCH."""
 
 CKPT_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Maximum size of the operations buffered during one fetch. Beyond it the fetch is restarted."""
+"""Maximum total size of the operations buffered during one fetch. If it is exceeded, the fetch restarts."""
 
 CKPT_SECTION_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""Maximum size of a section, whatever its checkpoint's attributes allow."""
+"""Maximum size of a section, even if its checkpoint's attributes allow more."""
 
 CKPT_SYNC_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Maximum size of one node's digest, or of its heads, in a sync."""
+"""Maximum size of the digest, or of the checkpoint metadata, that one node sends in a sync."""
 
 CKPT_HEADS_PER_VISIT: Final = 256
-"""Number of heads that a sync processes per token visit."""
+"""Number of checkpoints whose metadata a sync processes per token visit."""
 
 CKPT_TOMBSTONES_MAX: Final = 256
-"""Number of deleted checkpoints that are remembered, so that returning nodes do not bring them back."""
+"""Maximum number of tombstones. They keep rejoining nodes from restoring deleted checkpoints."""
 
 CKPT_CONFLICTS_LOGGED_MAX: Final = 50
 """Maximum number of merge conflicts that one sync logs."""
@@ -47,7 +47,7 @@ CKPT_ITERATIONS_PER_CLIENT_MAX: Final = 64
 """Maximum number of open section iterations of one connection."""
 
 CKPT_ITERATION_SECTIONS_MAX: Final = 4 * 1024 * 1024
-"""Maximum number of sections that the open iterations of one connection have yet to visit."""
+"""Maximum total number of unvisited sections in all open iterations of one connection."""
 
 CKPT_SECTIONS_PER_ANSWER_MAX: Final = 128
 """Maximum number of sections in one response to ITERATION_NEXT."""
@@ -71,5 +71,5 @@ def read_limits(map: Icmap) -> Limits:
 
 
 def read_guarantee(map: Icmap) -> bool:
-    """Return True if a client is answered only after all nodes have received its change."""
+    """Return True if `ckpt.guarantee` is `safe`: clients are answered only once all nodes have a change."""
     return map.text("ckpt.guarantee") == "safe"

@@ -1,15 +1,25 @@
 """Merges the checkpoints of nodes after a ring change. All nodes compute the same result from the same heads.
 
-For each checkpoint, a version that includes all others wins. If there is none, several partitions have
-changed the checkpoint, or have each created one with the same name. These criteria then choose one, in order:
-durable; includes the newest change made under quorum (aisexec.services.precedence); has been written to; is
-on more nodes; was created first; was changed last; is on the lowest node.
+For each checkpoint, a version that includes all other versions wins. If there is none, several partitions
+have changed the checkpoint, or have each created one with the same name. The winner is then chosen by these
+criteria, in order:
 
-A version that loses to a newer change under quorum leaves no trace, and neither does a deletion that missed
-the newest changes. The winner then keeps its version vector, so that additions by an absent node are still
-newer. All other losers are folded into the winner's vector, because the criteria could choose differently in
-a later merge. The exception is the durable changes of an absent node, which would take them as applied and
-acknowledge them.
+* it is durable;
+* it includes the newest change made under quorum (aisexec.services.precedence);
+* it has been written to;
+* it is on more nodes;
+* it was created first;
+* it was changed last;
+* it is on the lowest node.
+
+Normally the losers' version vectors are merged into the winner's, because a later merge could otherwise apply
+the criteria differently. There are two exceptions:
+
+* A version that loses to a newer change under quorum is not merged in, and neither is a deletion that missed
+  the newest changes. The winner keeps its vector, so that an absent node's additions to it still count as
+  newer.
+* The durable changes of an absent node are not merged in. That node would take them as applied, and
+  acknowledge them to its clients.
 """
 
 from __future__ import annotations
@@ -35,7 +45,7 @@ Opens = dict[int, int]
 
 
 class Group(NamedTuple):
-    """Nodes with identical digests, and their heads."""
+    """A group of nodes that have identical checkpoints, and the metadata of those checkpoints."""
 
     nodes: tuple[int, ...]
     heads: Sequence[Head]
@@ -46,7 +56,7 @@ class Kept(NamedTuple):
 
     head: Head
     version: Version
-    """The version after the merge. `head.version` is the version that identifies the existing copies."""
+    """The checkpoint's version after the merge. `head.version` is its version before the merge."""
     unlinked: bool
     nodes: frozenset[int]
     """The nodes that have a complete copy."""
@@ -65,7 +75,10 @@ class MergeResult(NamedTuple):
     warnings: list[str]
     """Log lines about the data that was lost."""
     agreed: Mapping[CheckpointId, Opens] | None = None
-    """The open counts, if all nodes have identical, complete copies and nothing else needs merging."""
+    """The open counts if all nodes already have identical, complete copies; otherwise None.
+
+    If this is set, the other fields are empty, because there is nothing else to merge.
+    """
 
 
 class _Candidate(NamedTuple):
@@ -79,9 +92,9 @@ def merge(
     opens: Mapping[CheckpointId, Opens],
     serials: Mapping[int, int],
 ) -> MergeResult:
-    """Merge the heads of all groups.
+    """Merge the checkpoint metadata of all groups of nodes, and return the result.
 
-    `serials` has a fresh serial number from each node, which none of its operations uses.
+    `serials` holds a fresh serial number from each node, which no operation of that node uses.
     """
     result = MergeResult([], {}, [], [])
     groups = list(groups)
@@ -111,7 +124,7 @@ Candidates = dict[CheckpointId, list[_Candidate]]
 
 
 def _sort(groups: Iterable[Group]) -> tuple[Candidates, Candidates, dict[CheckpointId, Tombstone]]:
-    """Sort the heads by id into live checkpoints, fallback copies of replaced ones, and tombstones."""
+    """Split the heads into three maps by id: live checkpoints, fallback copies, and tombstones."""
     live: Candidates = {}
     fallbacks: Candidates = {}
     tombstones: dict[CheckpointId, Tombstone] = {}
@@ -149,7 +162,7 @@ def _choose_versions(
         best = max(conflicting, key=_rank)
         version = dict(best.head.version)
         if len(conflicting) > 1:
-            # Create a version that no other node has, and that covers the operations of all sides.
+            # Create a new version that includes the operations of all conflicting partitions.
             settled = merged(c.head.version for c in conflicting)
             waits = any(c.head.flags & DURABLE for c in conflicting)
             version |= {nodeid: last for nodeid, last in settled.items() if nodeid in serials or not waits}
@@ -163,7 +176,10 @@ def _choose_versions(
 
 
 def _durable_first(candidates: list[_Candidate]) -> list[_Candidate]:
-    """Prefer durable candidates. They changed under quorum, even if a power cut lost the record of it."""
+    """Return the durable candidates if there are any, and otherwise all candidates.
+
+    Durable checkpoints change only under quorum, even if a power cut has lost the record of that.
+    """
     durable = [one for one in candidates if one.head.flags & DURABLE]
     return durable or candidates
 
@@ -187,7 +203,7 @@ def _is_older(candidate: _Candidate, other: _Candidate) -> bool:
 
 
 def _with_ancestors(candidate: _Candidate, others: Iterable[_Candidate]) -> _Candidate:
-    """Credit a candidate with the changes under quorum of all older versions that it includes."""
+    """Return the candidate with the newest `quorate_change` of itself and the versions that it includes."""
     past = (other.quorate_change for other in others if _is_older(other, candidate))
     return candidate._replace(quorate_change=max(candidate.quorate_change, *past, NEVER))
 
@@ -203,7 +219,7 @@ def _nameless(
     users: Mapping[CheckpointId, Opens],
     tombstones: Mapping[CheckpointId, Tombstone],
 ) -> set[CheckpointId]:
-    """Return the checkpoints that `_apply_tombstones` will drop or unlink, and that thus claim no name."""
+    """Return the checkpoints that a tombstone will drop or unlink. They do not compete for their names."""
     both = tombstones.keys() & chosen.keys()
     over = (ident for ident in both if _prevails(tombstones[ident], chosen[ident]))
     return {ident for ident in over if tombstones[ident].unlinked or not users.get(ident)}
@@ -216,7 +232,7 @@ def _prevails(tombstone: Tombstone, kept: Kept) -> bool:
 def _choose_names(
     chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: MergeResult
 ) -> None:
-    """Keep one linked checkpoint per name. Clients that have a loser open are moved to the winner."""
+    """Resolve name conflicts: keep one linked checkpoint per name, and redirect the others to it."""
     by_name: dict[bytes, list[Kept]] = {}
     for kept in chosen.values():
         if not kept.unlinked and kept.head.id not in nameless:
@@ -224,7 +240,7 @@ def _choose_names(
     for conflicting in by_name.values():
         if len(conflicting) > 1:
             candidates = [_Candidate(kept.head, kept.nodes, kept.quorate_change) for kept in conflicting]
-            # Namesakes come from different rings, so compare only the ring: their progress is unrelated.
+            # Compare only the ring: the progress counters of different checkpoints are unrelated.
             newest = with_newest(_durable_first(candidates), lambda one: one.quorate_change[:1])
             best = max(newest, key=_rank)
             if sum(c.head.last_update > 0 for c in candidates) > 1:
@@ -243,7 +259,7 @@ def _apply_tombstones(
 ) -> None:
     """Drop the checkpoints that have a tombstone, unless they are open or were changed after the deletion.
 
-    A deletion under quorum also overrides changes by nodes that did not know of it.
+    A deletion made under quorum also overrides changes by nodes that had not seen the deletion.
     """
     users = _users(opens, result.moved)
     for ident, kept in chosen.items():

@@ -47,18 +47,18 @@ Inconsistency in Distributed Systems, 1983.)
 
 
 def epoch_of(ring_seq: int) -> int:
-    """Return the epoch, the period between two merges, that begins with the merge in this ring.
+    """Return the epoch that begins with the merge in this ring. An epoch lasts until the next merge.
 
-    A message of another epoch is discarded, because a merge may have replaced the checkpoint that it names.
+    Messages from other epochs are discarded, because a merge may have replaced their checkpoint.
     """
     return ring_seq & 0x7FFFFFFF
 
 
 class OperationHeader(NamedTuple):
-    """The start of every operation. The client's unchanged request, or the body of an expiry, follows it."""
+    """The header of every operation. It is followed by the client's request or by an expiry's body."""
 
     checkpoint: CheckpointId
-    """NO_CHECKPOINT for open and unlink, which refer to a name."""
+    """The checkpoint to operate on, or NO_CHECKPOINT for open and unlink, which use a name instead."""
     epoch: int
     serial: int
     """Increases with each operation of the sender, even across restarts."""
@@ -77,14 +77,14 @@ class QuorumReport(NamedTuple):
 
 
 class SyncKind(IntEnum):
-    """Says whether a SyncPart belongs to a digest or to a list of heads."""
+    """The content of a SyncPart: a digest, or a list of checkpoint metadata (heads)."""
 
     DIGEST = 0
     HEADS = 1
 
 
 class SyncPart(NamedTuple):
-    """The SYNC message: one fragment of a node's digest or heads."""
+    """The SYNC message: one fragment of a node's digest or of its checkpoint metadata."""
 
     ring_id: RingId
     kind: SyncKind
@@ -93,7 +93,7 @@ class SyncPart(NamedTuple):
 
 
 class Digest(NamedTuple):
-    """The summary of its checkpoints that every node sends in a sync."""
+    """A summary of one node's checkpoints. Every node sends one during synchronisation."""
 
     heads_hash: bytes
     serial: int
@@ -104,7 +104,7 @@ class Digest(NamedTuple):
     """The sender's own open count of each checkpoint."""
     quorate: bool
     changes_hash: bytes
-    """The hash of the heads' `quorate_change` fields, which `heads_hash` does not cover."""
+    """A hash of the `quorate_change` of every checkpoint. `heads_hash` leaves that field out."""
 
 
 # The flags of a head are plain ints, because an IntFlag would dominate the time of a sync.
@@ -112,7 +112,7 @@ COMPLETE: Final = 1
 """Head flag: the sender has all of the checkpoint's data."""
 UNLINKED: Final = 2
 DELETED: Final = 4
-"""Head flag: the head is a tombstone."""
+"""Head flag: the checkpoint has been deleted, and this is its tombstone."""
 DURABLE: Final = 8
 
 
@@ -122,7 +122,10 @@ class Head(NamedTuple):
     id: CheckpointId
     flags: int
     replaced_by: CheckpointId
-    """Set in a fallback copy, which is used only if no node has a complete copy of this replacement."""
+    """If this head describes a fallback copy, the id of the checkpoint that is replacing it.
+
+    The fallback copy is used only if no node has a complete copy of the replacement.
+    """
     last_update: int
     used: int
     idle: float
@@ -136,7 +139,7 @@ class Head(NamedTuple):
 
     @property
     def unlinked(self) -> bool:
-        """True if the checkpoint no longer owns its name."""
+        """True if the checkpoint has been unlinked, so that its name is free for a new checkpoint."""
         return self.flags & UNLINKED != 0
 
 
@@ -181,7 +184,7 @@ class Entry(NamedTuple):
 
 
 class Summary(NamedTuple):
-    """The checkpoint's own fields at the point in the total order at which its index was requested."""
+    """The checkpoint-wide fields that end a section index, as they were when the index was requested."""
 
     next_section: int
     last_update: int
@@ -189,7 +192,7 @@ class Summary(NamedTuple):
 
 
 class Piece(NamedTuple):
-    """A range of the data of a requested section."""
+    """A byte range of one section's data, sent in answer to a FETCH."""
 
     ordinal: int
     """The section's position in FetchData.keys."""
@@ -200,7 +203,7 @@ class Piece(NamedTuple):
 
 
 class IndexPart(NamedTuple):
-    """An INDEX message other than the last of an answer. Its entries are decoded as they are iterated."""
+    """An INDEX message that carries section entries. The entries are decoded lazily."""
 
     checkpoint: CheckpointId
     tag: Tag
@@ -208,7 +211,7 @@ class IndexPart(NamedTuple):
 
 
 class IndexEnd(NamedTuple):
-    """The last INDEX message of an answer."""
+    """The final INDEX message of a section index. It carries the checkpoint's summary."""
 
     checkpoint: CheckpointId
     tag: Tag
@@ -216,7 +219,7 @@ class IndexEnd(NamedTuple):
 
 
 class DataPart(NamedTuple):
-    """A DATA message. Its pieces are decoded as they are iterated."""
+    """A DATA message, which carries pieces of section data. The pieces are decoded lazily."""
 
     checkpoint: CheckpointId
     tag: Tag

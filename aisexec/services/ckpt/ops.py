@@ -37,7 +37,7 @@ Result = tuple[CsError, int | bytes]
 """An error code and the detail for the response: a vector index or a section id."""
 
 Operation = Callable[[Checkpoint, bytes, int, int, int], Result]
-"""A function of the checkpoint, the message, and the operation's node, serial number and time."""
+"""A section operation. Its arguments are the checkpoint, message, sender, serial number and time."""
 
 DONE: Final[Result] = (CsError.OK, 0)
 NOT_EXIST: Final[Result] = (CsError.NOT_EXIST, 0)
@@ -49,14 +49,17 @@ _ONE_END = AT + ONE_VECTOR.size
 
 def _data_at(message: bytes, start: int, size: int) -> Buffer:
     if start + size > len(message):
-        raise BadMessageError(f"{size} bytes of data at {start} in a message of {len(message)}")
+        raise BadMessageError(f"{size} bytes of data at offset {start} exceed a {len(message)}-byte message")
     if size <= COPIED_MAX:
         return message[start : start + size]
     return memoryview(message)[start : start + size]
 
 
 def _size_error(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError | None:
-    """Return why a section cannot go from `old` to `new` bytes while others grow by `growth`, or None."""
+    """Return the error for resizing a section from `old` to `new` bytes, or None if that is allowed.
+
+    `growth` is the number of bytes that the same operation adds to other sections.
+    """
     attributes = checkpoint.attributes
     if new > attributes.max_section_size:
         return CsError.INVALID_PARAM
@@ -117,11 +120,11 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
     count = CKPT_VECTORS_REQUEST.unpack(message, AT).vector_count
     vectors, at = unpack_vectors(message, AT + CKPT_VECTORS_REQUEST.size, count)
     if sum(vector.data_size for vector, _ in vectors) > len(message) - at:
-        raise BadMessageError(f"write of {len(message)} bytes announces more data than that")
+        raise BadMessageError(f"a {len(message)}-byte write request declares more data than it contains")
     if refusal := _unwritable(checkpoint, vectors):
         return refusal
     for vector, key in vectors:
-        # A view would keep the other vectors' data in memory with it.
+        # Copy the data, because a view would keep the whole message in memory.
         data = bytes(_data_at(message, at, vector.data_size))
         section = checkpoint.replaced(key) if checkpoint.snapshots else checkpoint.sections[key]
         _write_one(checkpoint, section, vector.data_offset, data, (nodeid, serial, time))
@@ -235,12 +238,12 @@ def expiration_time_set(
 
 
 def synchronize(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """Do nothing: safe delivery of this operation proves that all nodes have the earlier ones."""
+    """Change nothing. Safe delivery of this operation proves that all nodes have all earlier ones."""
     return DONE
 
 
 def expire_sections(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """Delete the listed sections, except those whose expiration time has been changed since."""
+    """Delete the expired sections in the message, unless their expiration time has changed since."""
     for expiration, key in list(unpack_expired(message)):
         section = checkpoint.sections.get(key)
         if section is not None and section.expiration == expiration:

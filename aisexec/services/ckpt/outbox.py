@@ -32,7 +32,7 @@ class Undecided(NamedTuple):
     """True if the operation is an open that created the checkpoint."""
 
     def is_included_in(self, chosen: Mapping[CheckpointId, Version], nodeid: int) -> bool:
-        """Return True if the operation survives. `chosen` has the versions that the merge has kept."""
+        """Return True if the operation survives a merge. `chosen` has each kept checkpoint's version."""
         version = chosen.get(self.changed)
         if version is None:
             return self.pending.function == CkptRequest.CHECKPOINT_UNLINK
@@ -40,7 +40,7 @@ class Undecided(NamedTuple):
 
 
 SAFE = frozenset({CkptRequest.SYNCHRONIZE, CkptRequest.SYNCHRONIZE_ASYNC})
-"""Operations that always use safe delivery: they are applied only when all nodes have them."""
+"""Operations that always use safe delivery, so that they apply only once all nodes have received them."""
 
 
 class Outbox(OutboxState):
@@ -76,7 +76,7 @@ class Outbox(OutboxState):
         return self.last_serial
 
     def skip_serials(self, upto: int) -> None:
-        """Skip serial numbers that this node is known to have used before its clock was set back."""
+        """Make sure that future serial numbers exceed `upto`, even if the clock has been set back."""
         self.last_serial = max(self.last_serial, upto)
 
     def submit(self, pending: Pending) -> None:
@@ -113,7 +113,7 @@ class Outbox(OutboxState):
         self.submit(pending)
 
     def decide(self, chosen: Mapping[CheckpointId, Version]) -> None:
-        """Resend the undecided operations that the chosen versions do not include."""
+        """Resend the unanswered operations that a merge has rolled back. `chosen` holds the kept versions."""
         undecided, self.undecided = self.undecided, []
         for one in undecided:
             if one.is_included_in(chosen, self._context.nodeid):

@@ -28,10 +28,10 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 
 NOTHING: Final = (0, -1)
-"""A revision and expiration that no section has. It marks a journal entry as invalid."""
+"""A (revision, expiration) pair that matches no section. It marks a journal entry as invalid."""
 
 PART: Final = 4
-"""A write of at most 1/PART of a section is journalled as a patch, and a larger one as the whole section."""
+"""A write to at most 1/PART of a section is journalled as a patch. Larger writes rewrite the section."""
 
 COMPARED_AT_ONCE: Final = 256
 """Number of sections that `compare` handles between two checks of the disk's backlog."""
@@ -46,14 +46,16 @@ class Waiting(NamedTuple):
 
 
 def is_being_transferred(checkpoint: Checkpoint | None) -> bool:
-    """Return True if a volatile checkpoint is incomplete on some node. It cannot become durable then, because
-    that node has already reported its disk as complete.
+    """Return True if a non-durable checkpoint is still being transferred to some node.
+
+    Such a checkpoint cannot be made durable yet, because that node has already reported that its disk is
+    complete.
     """
     return checkpoint is not None and not checkpoint.durable and bool(checkpoint.missing_on)
 
 
 class Persistence(BasePersistence):
-    """The checkpoint service's implementation of aisexec.services.durable.owner.Owner."""
+    """Persists durable checkpoints. Implements aisexec.services.durable.owner.Owner."""
 
     prefix: ClassVar[bytes] = PREFIX
     setting: ClassVar[str] = "ckpt.durable"
@@ -62,7 +64,7 @@ class Persistence(BasePersistence):
         self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
         answer: Callable[[Undecided, CsError], None], retry: Callable[[list[int]], None],
     ) -> None:  # fmt: skip
-        """`answer` responds to a client. `retry` serves the deferred reads of the given clients."""
+        """Join the durable-state service. `answer` responds to a client; `retry` serves deferred reads."""
         super().__init__(context, service)
         self._registry = registry
         self._outbox = outbox
@@ -72,12 +74,12 @@ class Persistence(BasePersistence):
         """The revision and expiration of each section as the journal has it."""
         self._heads: dict[CheckpointId, bytes] = {}
         self._changed: dict[CheckpointId, Checkpoint] = {}
-        """The checkpoints whose heads must be written at the end of the batch."""
+        """The checkpoints whose metadata must be written to the journal at the end of the batch."""
         self._packed: tuple[tuple[bytes, int, int], bytes] = (b"", 0, 0), b""
-        """The last value that the journal asked for. It asks repeatedly while it copies a long value."""
+        """The last section encoded, cached because the journal reads a long value many times."""
         self._waiting: deque[Waiting] = deque()
         self._readers: deque[tuple[int, int]] = deque()
-        """The deferred reads, as pairs of the awaited position and the client."""
+        """The deferred reads, as pairs of the position that must be committed and the client's id."""
         self._was_writable = False
         """True once durable state has been writable since the daemon started."""
         registry.is_writable, registry.on_removed = lambda: service.is_writable, self.removed
@@ -91,7 +93,11 @@ class Persistence(BasePersistence):
         return self._service.is_source
 
     def drop_unless_authoritative(self) -> None:
-        """Drop all local durable checkpoints if this node is not a source. The sources have none."""
+        """Drop the local durable checkpoints if this node's copies are not authoritative.
+
+        Called when all nodes' digests agree, which means that the authoritative nodes have no durable
+        checkpoints.
+        """
         if not self.is_authoritative:
             for one in self._registry.table:
                 if one.durable:
@@ -112,13 +118,13 @@ class Persistence(BasePersistence):
         return self._service.accepts_changes
 
     def may_read(self) -> bool:
-        """Return True if clients may read: the local copy was up to date at some time since start-up."""
+        """Return True if clients may read: the local copy has been current at least once since start-up."""
         return self._was_writable
 
     def waits(self, checkpoint: Checkpoint, client: int) -> bool:
-        """Defer a read and return True if it could see a change that is not committed.
+        """Defer a read and return True if the read could see an uncommitted change.
 
-        While durable state is unavailable, any local data may be an unacknowledged change.
+        While durable state is unavailable, all reads are deferred, because any local data may be uncommitted.
         """
         changed_at = checkpoint.changed_at if self._service.is_writable else UNDECIDED
         if changed_at <= self._service.stored:
@@ -131,7 +137,10 @@ class Persistence(BasePersistence):
     def on_applied(
         self, checkpoint: Checkpoint, function: int, message: bytes, error: CsError, detail: int | bytes
     ) -> None:
-        """Journal a section operation. A failed one takes a position too: not all nodes know it failed."""
+        """Write a section operation to the journal.
+
+        A failed operation also advances the position, because some nodes cannot tell that it failed.
+        """
         if self._outbox.transitional:
             checkpoint.changed_at = UNDECIDED
             return
@@ -142,14 +151,14 @@ class Persistence(BasePersistence):
         checkpoint.changed_at = self._service.changed()
 
     def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
-        """Journal an overwrite, like `on_applied`. The fast path calls this outside ring changes only."""
+        """Write a section overwrite to the journal. Only the fast path calls this, never in a ring change."""
         if self._service.journal is not None:
             self._write_section(checkpoint, key)
             self._changed[checkpoint.id] = checkpoint
         checkpoint.changed_at = self._service.changed()
 
     def changed(self, checkpoint: Checkpoint) -> None:
-        """Count a change to a checkpoint's head, or to a checkpoint that is still being transferred here."""
+        """Record a change to a checkpoint's metadata, or to a checkpoint that is still being fetched."""
         if self._outbox.transitional:
             checkpoint.changed_at = UNDECIDED
             return
@@ -166,7 +175,7 @@ class Persistence(BasePersistence):
         self.changed(checkpoint)
 
     def removed(self, checkpoint: Checkpoint) -> None:
-        """Delete a checkpoint from the journal. `on_resumed` can trigger this during a ring change."""
+        """Delete a checkpoint from the journal. `on_resumed` may cause this during a ring change."""
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.is_writable:
@@ -195,7 +204,7 @@ class Persistence(BasePersistence):
             self._retry(readers)
 
     def stop(self) -> None:
-        """Hand the held answers to the outbox at a ring change. The merge decides which changes survive."""
+        """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""
         waiting, self._waiting = self._waiting, deque()
         self._readers.clear()  # all deferred requests are retried after the sync
         for _, one, error in waiting:

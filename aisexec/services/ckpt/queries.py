@@ -120,7 +120,7 @@ class Queries:
 
 
 def requested_checkpoint(message: bytes) -> int:
-    """Return the handle number of a request that has no other field."""
+    """Return the checkpoint handle from a request that contains only a handle."""
     return CKPT_CHECKPOINT_REQUEST.unpack(message).checkpoint
 
 
@@ -144,6 +144,7 @@ _CHOSEN: dict[int, Callable[[int, int], bool]] = {
     CkptSectionsChosen.CORRUPTED: lambda expiration, time: False,
     CkptSectionsChosen.ANY: lambda expiration, time: True,
 }
-"""The filters of an iteration, as functions of a section's expiration and the requested time. No section is
-ever corrupted, because a node fetches missing data before it answers.
+"""The section filters for iterations. Each takes a section's expiration time and the requested time.
+
+CORRUPTED matches nothing, because a node fetches any missing data before it answers.
 """

@@ -1,9 +1,11 @@
 """Records which changes to checkpoints were made under quorum.
 
-A ring counts as quorate while any node with this service reports quorum, since that node's clients act on it.
-A node reports it in its sync digest and in a QUORUM message on each change. Both are totally ordered, so all
-nodes mark the same changes. Changes delivered in a transitional configuration are not marked, because other
-members may have delivered others. If the next ring has quorum, they are marked with that ring.
+A ring counts as quorate while any node with this service reports quorum, since that node's clients rely on
+it. A node reports its quorum state in its sync digest, and in a QUORUM message whenever the state changes.
+Both are totally ordered, so all nodes mark the same changes.
+
+Changes delivered in a transitional configuration are not marked, because the members may deliver different
+changes then. If the next ring has quorum, they are marked as changes of that ring.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ class Quorum:
         """The quorum state that this node last reported, or None during a ring change."""
 
     def decide(self, quorate: frozenset[int]) -> None:
-        """Keep unused checkpoints while no node has quorum, because absent nodes may have them open."""
+        """Stop deleting unused checkpoints while no node has quorum. Absent nodes may be using them."""
         self._registry.keeps_idle = self._context.options.votequorum and not quorate
 
     def begin(self, ring_seq: int, quorate: frozenset[int]) -> None:
@@ -68,7 +70,7 @@ class Quorum:
         self._quorate, self._announced = frozenset(), None
 
     def _note_changes(self) -> None:
-        """Mark the current version of each checkpoint and tombstone as made under quorum, if there is one."""
+        """If the ring has quorum, mark the current version of each checkpoint and tombstone as quorate."""
         if not self._quorate:
             return
         ring, tombstones = self._context.newest_quorum.of(self._ring_seq), self._registry.tombstones

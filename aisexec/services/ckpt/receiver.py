@@ -1,6 +1,6 @@
 """The receiving side of a state transfer. See aisexec.services.ckpt.transfer for the protocol.
 
-Of the nodes with an incomplete copy, the lowest sends the requests, and all use every answer.
+If several nodes have an incomplete copy, only the lowest sends requests, and all of them use the answers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Phase(Enum):
     DATA = auto()
     """The index is here and is kept up to date. The data of some sections may be missing."""
     ANNOUNCED = auto()
-    """All data is here, and COMPLETE has been sent. A ring change returns to DATA."""
+    """All data has arrived and COMPLETE has been sent. A ring change sets the phase back to DATA."""
 
 
 class Incoming:
@@ -36,7 +36,7 @@ class Incoming:
         self._checkpoint = checkpoint
         self.phase = Phase.INDEX
         self._tag: Tag | None = None
-        """The request whose answer is in flight."""
+        """The tag of the fetch request that is being answered, or None."""
         self._held: list[tuple[int, int, bytes]] = []
         """The operations delivered since the index was requested, as function, node and message."""
         self._held_bytes = 0
@@ -71,7 +71,7 @@ class Incoming:
     # The section index.
 
     def on_index_requested(self, tag: Tag) -> None:
-        """Start buffering operations, because the index will show the state at this point."""
+        """Start buffering operations. The requested index will not include those delivered from now on."""
         if not self.has_index and self._tag is None:
             self._tag = tag
 
@@ -79,7 +79,7 @@ class Incoming:
         """Buffer an operation that is delivered before the index has arrived."""
         assert self.phase is Phase.INDEX
         if self._tag is None:
-            return  # the index will be requested later and will include it
+            return  # the index has not been requested yet, so it will include this operation
         self._held_bytes += len(message)
         if self._held_bytes > CKPT_HELD_BYTES_MAX:
             self._stop_listing()
@@ -160,7 +160,7 @@ class Incoming:
                 self._asked.append((key, section))
 
     def note(self, size: int) -> None:
-        """Count an operation of `size` bytes that may have been logged. Stop the fetch past the limit."""
+        """Count `size` bytes towards the writes buffered during a fetch. Abort the fetch at the limit."""
         if self._tag is not None:
             self._held_bytes += size
             if self._held_bytes > CKPT_HELD_BYTES_MAX:
@@ -213,18 +213,18 @@ class Receiver:
     """Requests the content of incomplete checkpoints, one request at a time."""
 
     def __init__(self, context: Context, table: Table, serial: Callable[[], int]) -> None:
-        """`serial` returns a new serial number for each request."""
+        """Create the receiver. `serial` returns a new serial number for each request."""
         self._context = context
         self._table = table
         self._serial = serial
         self.incomplete: list[Checkpoint] = []
-        """The checkpoints for which this node's COMPLETE message has not been delivered yet."""
+        """The checkpoints still being transferred to this node, until its COMPLETE message is delivered."""
         self._epoch = 0
         self.waits_for_room = False
         self._asked: Tag | None = None
 
     def restart(self, incomplete: list[Checkpoint], epoch: int) -> None:
-        """Start again after a ring change."""
+        """Restart the transfers of the `incomplete` checkpoints after a ring change."""
         self.incomplete, self._epoch = incomplete, epoch
         self._asked = None
         for checkpoint in incomplete:
@@ -232,13 +232,16 @@ class Receiver:
             checkpoint.incoming.restart()
 
     def answered(self, tag: Tag) -> None:
-        """Send the next request if the answer that has just ended was to ours."""
+        """Handle the end of an answer. If it answered this node's request, send the next request."""
         if tag == self._asked:
             self._asked = None
             self.advance()
 
     def advance(self) -> None:
-        """Send the next request or COMPLETE. Checkpoints with waiting clients go first, then small ones."""
+        """Send the next fetch request, and COMPLETE for each finished checkpoint.
+
+        Checkpoints that clients are waiting for are fetched first, and then the smallest ones.
+        """
         self.waits_for_room = False
         self.incomplete = [one for one in self.incomplete if self._table.get(one.id) is one]
         for checkpoint in sorted(self.incomplete, key=lambda one: (not one.waiting, one.used, one.id)):

@@ -1,4 +1,4 @@
-"""The journal format of durable checkpoints: one key for each head and one for each section."""
+"""The journal format of durable checkpoints: one key for the metadata (head), and one for each section."""
 
 from __future__ import annotations
 
@@ -45,13 +45,16 @@ def section_key(ident: CheckpointId, section: bytes) -> bytes:
 
 
 def parse_key(key: bytes) -> tuple[CheckpointId, bytes | None]:
-    """Return the checkpoint id and section id of a journal key. The section id is None for a head."""
+    """Return the checkpoint id and section id in a journal key. Metadata keys have the section id None."""
     ident = CheckpointId(*_ID.unpack(payload(key, len(PREFIX), _ID.size)))
     return ident, None if key[_KEY_AT:] == _HEAD else key[_KEY_AT + 1 :]
 
 
 def pack_stored_head(checkpoint: Checkpoint) -> bytes:
-    """Return a head's journal value. It omits the idle time and active replica, which a restart resets."""
+    """Return the journal value of a checkpoint's metadata.
+
+    The idle time and the active replica are omitted, because a restart resets them.
+    """
     head = pack_fields(
         checkpoint.id, flags_of(checkpoint), NO_CHECKPOINT, checkpoint.last_update, checkpoint.used,
         0.0, 0, 0, checkpoint.attributes, checkpoint.name, checkpoint.version,
@@ -66,7 +69,10 @@ def pack_section(section: SectionState) -> bytes:
 
 
 def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Checkpoint]:
-    """Yield a journal's checkpoints, each idle since `now`. Raises BadMessageError or IncompleteError."""
+    """Yield the checkpoints in a journal, marked as idle since `now`.
+
+    Raise BadMessageError if an entry is malformed, and IncompleteError if a section's data is missing.
+    """
     found: dict[CheckpointId, Checkpoint] = {}
     for key, value in entries.items():
         ident, section = parse_key(key)
@@ -95,7 +101,7 @@ def _load_head(value: bytes, now: float) -> Checkpoint:
         checkpoint.next_section = _NEXT_SECTION.unpack_from(value, end)[0]
         checkpoint.idle_since, checkpoint.durable = now, True
         return checkpoint
-    raise BadMessageError("a checkpoint's head is empty")
+    raise BadMessageError("a checkpoint's metadata entry is empty")
 
 
 def _load_section(value: Buffer) -> Section:
@@ -115,7 +121,7 @@ class Touched(NamedTuple):
 
 
 def patches(section: SectionState, offset: int, size: int) -> Iterator[tuple[int, Buffer]]:
-    """Yield the offsets and data that update a section's journal value after a write to this range."""
+    """Yield (offset, data) patches that apply a write of `size` bytes at `offset` to the journal's copy."""
     assert section.data is not None
     yield 0, _SECTION.pack(section.expiration, section.last_update, section.revision)
     data = memoryview(section.data)

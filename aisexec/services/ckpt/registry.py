@@ -27,8 +27,9 @@ class Registry:
         self.bytes = 0
         """Total size of all sections known to this node."""
         self.keeps_idle = False
-        """True without quorum. Unused checkpoints are kept then: absent nodes may have them open, and this
-        may be the only copy of acknowledged data.
+        """True while unused checkpoints must not be deleted, because there is no quorum.
+
+        Absent nodes may have them open, and this node may have the only copy of acknowledged data.
         """
         self.is_writable: Callable[[], bool] = lambda: True
         """Returns True if durable checkpoints may be changed or deleted."""
@@ -65,7 +66,7 @@ class Registry:
         return checkpoint
 
     def close(self, checkpoint: Checkpoint, nodeid: int, mark: int, now: float) -> None:
-        """Release one open of the given node. `mark` becomes Checkpoint.idle_mark."""
+        """Decrement a node's open count. If the checkpoint becomes unused, `mark` becomes its `idle_mark`."""
         count = checkpoint.opens.get(nodeid, 0)
         if count > 1:
             checkpoint.opens[nodeid] = count - 1
@@ -74,7 +75,7 @@ class Registry:
         self.update_retention(checkpoint, mark, now)
 
     def update_retention(self, checkpoint: Checkpoint, mark: int, now: float) -> None:
-        """Delete a checkpoint that no client has open, or start its retention timer."""
+        """If no client has the checkpoint open, delete it or start its retention timer, as configured."""
         ends = checkpoint.ends_on_last_close and not self.keeps_idle
         if checkpoint.opens:
             checkpoint.idle_since = None

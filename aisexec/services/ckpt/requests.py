@@ -75,7 +75,7 @@ class Requests:
         self.on_client_waiting: Callable[[], None] = lambda: None
         """Called when a client starts waiting for a checkpoint that is being transferred to this node."""
         self.persistence: Persistence | None = None
-        """None if no checkpoint can be durable on this node."""
+        """The persistence layer, or None if this node does not support durable checkpoints."""
         self.deferred = 0
         self._queries = queries = Queries(context)
         self._handlers: dict[int, Handler] = {
@@ -262,9 +262,10 @@ class Requests:
     def _opened(
         self, user: User, message: bytes, number: int, flags: int = 0, *, complete: bool = True
     ) -> Checkpoint | None:
-        """Return the checkpoint behind a handle, or None if the request was refused or deferred.
+        """Return the checkpoint for a client's handle. Otherwise refuse or defer the request and return None.
 
-        The handle must have all of `flags`. With `complete`, the request needs the checkpoint's content.
+        The handle must have been opened with all of `flags`. If `complete` is set, the request is deferred
+        until the checkpoint's content has arrived.
         """
         handle = user.handles.get(number)
         if handle is None:
@@ -362,7 +363,7 @@ class Requests:
         _, _, total, number, id_size, data_size = _overwrite_head(message)
         start = CKPT_OVERWRITE_REQUEST.size
         if start + id_size + data_size != len(message):
-            raise BadMessageError(f"{id_size} + {data_size} bytes announced in a message of {len(message)}")
+            raise BadMessageError(f"id size {id_size} and data size {data_size} do not match the request")
         checkpoint = self._opened(user, message, number, _WRITE)
         if checkpoint is None:
             return
@@ -386,7 +387,7 @@ class Requests:
         head = CKPT_VECTORS_REQUEST.unpack(message)
         vectors, at = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, head.vector_count)
         if at + sum(vector.data_size for vector, _ in vectors) != len(message):
-            raise BadMessageError(f"vectors do not fill a message of {len(message)} bytes")
+            raise BadMessageError(f"vector sizes do not match the request's size of {len(message)} bytes")
         checkpoint = self._opened(user, message, head.checkpoint, _WRITE)
         if checkpoint is not None:
             ends = [(key, v.data_offset + max(v.total_size, v.data_size)) for v, key in vectors]
@@ -406,7 +407,7 @@ class Requests:
     def _section_create(self, user: User, message: bytes) -> None:
         request = CKPT_SECTION_CREATE_REQUEST.unpack(message)
         if CKPT_SECTION_CREATE_REQUEST.size + request.section_id_size + request.data_size != len(message):
-            raise BadMessageError(f"id and data do not fill a message of {len(message)} bytes")
+            raise BadMessageError(f"id and data sizes do not match the request's size, {len(message)} bytes")
         checkpoint = self._opened(user, message, request.checkpoint, CkptOpenFlag.WRITE)
         if checkpoint is None:
             return
@@ -424,7 +425,7 @@ class Requests:
         """Handle SECTION_DELETE and EXPIRATION_TIME_SET."""
         request = CKPT_SECTION_REQUEST.unpack(message)
         if CKPT_SECTION_REQUEST.size + request.section_id_size != len(message):
-            raise BadMessageError(f"the id does not fill a message of {len(message)} bytes")
+            raise BadMessageError(f"the id size does not match the request's size of {len(message)} bytes")
         checkpoint = self._opened(user, message, request.checkpoint, CkptOpenFlag.WRITE)
         if checkpoint is None:
             return
@@ -438,7 +439,7 @@ class Requests:
     def on_applied(
         self, pending: Pending, error: CsError, detail: int | bytes = 0, opened: Checkpoint | None = None
     ) -> None:
-        """Send an operation's result to its client. `opened` is the checkpoint that an open has returned."""
+        """Send an operation's result to its client. For an open, `opened` is the opened checkpoint."""
         user = pending.user
         if user is None:
             return

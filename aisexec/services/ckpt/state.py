@@ -34,9 +34,9 @@ def merged(versions: Iterable[Mapping[int, int]]) -> Version:
 
 
 def newest_change(known: QuorateChange, version: Mapping[int, int], ring_seq: int) -> QuorateChange:
-    """Return the newest change under quorum, given that a quorate ring had `version`.
+    """Return a checkpoint's new `quorate_change`, given that it had `version` in quorate ring `ring_seq`.
 
-    `known` is the previous result, which stands if the version has not changed since.
+    `known` is the previous value. It is returned unchanged if the version has not changed since.
     """
     # The sum grows with each operation, because each node's serial numbers do.
     progress = sum(version.values()) & _WORD
@@ -63,7 +63,7 @@ class Section(SectionState):
 
 
 class Checkpoint(CheckpointState):
-    """This node's replica of a checkpoint, which may be linked to its name or unlinked."""
+    """This node's replica of a checkpoint."""
 
     __slots__ = (
         "active",
@@ -88,10 +88,10 @@ class Checkpoint(CheckpointState):
         self.sections = {}
         self.used = 0
         self.next_section = 1
-        """The number at which the search for the next generated section id starts."""
+        """The next number to try when a section id has to be generated."""
         self.version = {}
         self.quorate_change = NEVER
-        """The newest change made under quorum. `Quorum` updates it on quorum loss and at a ring change."""
+        """The newest change made under quorum. Updated when quorum is lost or the ring changes."""
         self.last_update = 0
         self.opens: dict[int, int] = {}
         """The open count on each node."""
@@ -108,7 +108,10 @@ class Checkpoint(CheckpointState):
         self.missing_on = frozenset()
         self.incoming = None
         self.previous: Checkpoint | None = None
-        """The copy from before a transfer. It is the fallback if all nodes with the new version are lost."""
+        """The local copy from before the current transfer, or None.
+
+        It is used again if all nodes that have the new version are lost during the transfer.
+        """
         self.waiting: set[int] = set()
         """The clients whose requests are deferred until the transfer is complete."""
         self.watched = False
@@ -131,14 +134,14 @@ class Checkpoint(CheckpointState):
         self.inactive = self.chooses_replica and not nodeid
 
     def replaced(self, key: bytes) -> Section:
-        """Replace a section with a copy and return the copy, so that snapshots keep the original."""
+        """Replace a section with a copy, and return the copy. Indexes being sent keep the original."""
         old = self.sections[key]
         new = self.sections[key] = Section(old.data, old.size, old.expiration)
         new.last_update, new.revision = old.last_update, old.revision
         return new
 
     def changed(self, nodeid: int, serial: int, time: int) -> None:
-        """Record an applied operation in the version and the time of the last update."""
+        """Record an applied operation by updating `version` and `last_update`."""
         self.version[nodeid] = serial
         self.last_update = time
 
@@ -150,9 +153,9 @@ class Table:
         self._all: dict[tuple[int, int], Checkpoint] = {}
         self._linked: dict[bytes, Checkpoint] = {}
         self.get = self._all.get
-        """Returns the checkpoint with an id, or None."""
+        """Looks up a checkpoint by id. Returns None if there is none."""
         self.named = self._linked.get
-        """Returns the linked checkpoint with a name, or None."""
+        """Looks up a checkpoint by name, ignoring unlinked ones. Returns None if there is none."""
 
     def __len__(self) -> int:
         return len(self._all)

@@ -1,8 +1,9 @@
 """The exchange by which nodes agree on their checkpoints after a ring change. It carries no section data.
 
-Each node sends a digest with a hash of its heads and the open counts of its own clients. If the hashes
-differ, the lowest node of each group of equal hashes also sends its heads. Every node then computes the same
-merge from them. Client operations have no effect until the merge is done.
+Each node sends a digest, which holds a hash of its checkpoints' metadata (heads) and its clients' open
+counts. If the hashes differ, nodes with equal hashes form a group, and the lowest node of each group also
+sends its heads. Every node then computes the same merge. Client operations have no effect until the merge is
+done.
 """
 
 from __future__ import annotations
@@ -36,20 +37,20 @@ from aisexec.totem.types import RingId
 from aisexec_ipc.layouts.calls import BadMessageError
 
 EMPTY_DIGEST: Final = Digest(b"", 0, frozenset(), {}, False, b"")
-"""Stands in for a malformed digest, whose sender is treated as having no checkpoints."""
+"""The digest used in place of a malformed one. Its sender is treated as having no checkpoints."""
 
 
 class Phase(Enum):
-    """How much of its own contribution a node has queued for sending."""
+    """This node's progress in sending its digest and checkpoint metadata."""
 
     HASHING = auto()
     DIGEST_QUEUED = auto()
     HEADS_QUEUED = auto()
-    """Only the lowest node of a group reaches this phase, and only if there are several groups."""
+    """The metadata is queued. Only the lowest node with each digest sends it, if digests differ."""
 
 
 class Exchange:
-    """The digest and head exchange of one ring."""
+    """The exchange of checkpoint digests and metadata in one ring."""
 
     def __init__(self, context: Context, ring_id: RingId) -> None:
         self._context = context
@@ -58,7 +59,7 @@ class Exchange:
         self._unsent: deque[bytes] = deque()
         self._unhashed: Iterator[Head] | None = None
         self._hash = b""
-        """A hash chain over the local heads."""
+        """A running hash of the metadata of this node's checkpoints."""
         self._changes_hash = blake2b(digest_size=codec.HASH_SIZE)
         self._own_heads: list[Head] = []
         self._all_complete = True
@@ -70,7 +71,7 @@ class Exchange:
     # Sending.
 
     def advance(self, heads: Callable[[], Iterator[Head]], digest: Callable[[bytes, bytes], Digest]) -> bool:
-        """Do one step per token visit. Return True when all digests are here and nothing is left to send.
+        """Hash or send the next batch. Return True once everything is sent and all digests have arrived.
 
         `digest` builds this node's digest from its `heads_hash` and `changes_hash`.
         """
@@ -88,7 +89,7 @@ class Exchange:
         return not self._unsent and self._phase is not Phase.HASHING and self._has_all_digests()
 
     def _hash_some(self, heads: Iterator[Head]) -> bool:
-        """Hash the next batch of local heads. Return True if it was the last."""
+        """Hash the metadata of the next batch of local checkpoints. Return True if none are left."""
         some = list(islice(heads, CKPT_HEADS_PER_VISIT))
         self._own_heads += some
         for head in some:
@@ -112,7 +113,10 @@ class Exchange:
     # Receiving.
 
     def on_message(self, nodeid: int, message: bytes) -> None:
-        """Handle a SYNC message. Malformed content raises an error, and its sender counts as empty."""
+        """Handle a SYNC message.
+
+        Malformed content raises an error, and its sender is treated as having no checkpoints.
+        """
         part = codec.unpack_sync_part(message)
         received = self._digests if part.kind is SyncKind.DIGEST else self._bodies
         if part.ring_id != self._ring_id or nodeid in received:
@@ -140,7 +144,7 @@ class Exchange:
 
     @property
     def members(self) -> frozenset[int]:
-        """The nodes that take part, according to the first valid digest."""
+        """The nodes that take part in the exchange, as listed in the first valid digest received."""
         return next((digest.members for digest in self._digests.values() if digest.members), frozenset())
 
     @property
@@ -167,7 +171,10 @@ class Exchange:
         return len(groups) == 1 or all(nodes[0] in self._bodies for nodes in groups)
 
     def read_heads(self) -> Iterator[str | None]:
-        """Decode the heads in steps, before `decide`. Yield None, or a warning about malformed heads."""
+        """Decode the received checkpoint metadata in steps. This must finish before `decide` is called.
+
+        Each step yields None, or a warning if a node's metadata is malformed.
+        """
         assert self.is_complete
         groups = self._groups()
         if len(groups) == 1:

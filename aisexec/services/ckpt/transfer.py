@@ -44,7 +44,7 @@ class Transfer:
         expiry: Expiry,
         on_complete: Callable[[Checkpoint], None],
     ) -> None:
-        """`on_complete` is called when the transfer of a checkpoint to this node has finished."""
+        """Create the handlers. `on_complete` is called when a checkpoint has fully arrived here."""
         self._context = context
         self._registry = registry
         self._outbox = outbox
@@ -64,12 +64,12 @@ class Transfer:
         }
 
     def on_client_waiting(self) -> None:
-        """Send the next request, but not during a sync: a node that is still merging would drop it."""
+        """Send the next fetch request, except during a sync, when other nodes might drop it."""
         if not self._outbox.closed:
             self.receiver.advance()
 
     def _requested(self, ident: CheckpointId, epoch: int, tag: Tag) -> Checkpoint | None:
-        """Return the checkpoint that a request names, or None if it is deleted or the request is stale."""
+        """Return the checkpoint that a fetch request names, or None if it is deleted or the epoch is over."""
         if epoch != self._outbox.epoch:
             return None
         checkpoint = self._registry.table.get(ident)

@@ -16,7 +16,7 @@ class Handle:
 
     def __init__(self, checkpoint: Checkpoint, flags: int) -> None:
         self.checkpoint: Checkpoint | None = checkpoint
-        """None if all nodes with a complete copy have been lost."""
+        """The open checkpoint, or None if all nodes with a complete copy of it have been lost."""
         self.flags = flags
 
 

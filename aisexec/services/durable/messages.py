@@ -31,7 +31,7 @@ class Status(NamedTuple):
     """The sender's wall clock in seconds since 1970."""
     quorate: bool = False
     wanted: bool = False
-    """True if the sender has durable state or needs some."""
+    """True if the sender has durable state or needs to create some."""
     forced: bool = False
     """True if an operator has run `aisexec-state go-on` on the sender."""
     failing: bool = False
@@ -39,10 +39,10 @@ class Status(NamedTuple):
 
 
 class DiskProgress(NamedTuple):
-    """The SAVED message: the view and the changes that the sender has on disk."""
+    """The SAVED message, which reports the view and the changes that the sender has written to disk."""
 
     number: ViewNumber
     position: int
     """Position of the last durable change on the disk."""
     complete: bool
-    """True if the disk also has all earlier state, and not just the view."""
+    """True if the sender's disk holds the complete durable state, and not just the view record."""

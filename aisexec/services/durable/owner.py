@@ -9,7 +9,10 @@ from aisexec_ipc.layout import Buffer
 
 
 class IncompleteError(Exception):
-    """A journal lacks data, because it was compacted during a state transfer. The message names the data."""
+    """A journal lacks some data, because it was compacted during a state transfer.
+
+    The exception's text names the missing data.
+    """
 
 
 class Owner(Protocol):
@@ -32,14 +35,13 @@ class Owner(Protocol):
         """Return the current value of a journal key, or None if the key does not exist."""
 
     def compare(self) -> Iterator[None]:
-        """Write every difference between the service's state and the journal, yielding between steps."""
+        """Bring the journal up to date with the service's state in memory, yielding between steps."""
 
     def finish_batch(self) -> None:
-        """Write the entries that are deferred to the end of a batch, because a commit is about to be built.
-        """
+        """Write any deferred journal entries. Called just before a journal commit is built."""
 
     def pause_retention(self, since: float) -> None:
-        """Exclude the time from `since` until now from retention timers: durable state was unavailable."""
+        """Extend the retention timers by the time for which durable state was unavailable, from `since`."""
 
     def on_resumed(self) -> None:
         """Called when durable state becomes writable after it was unavailable."""

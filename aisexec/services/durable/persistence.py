@@ -1,4 +1,4 @@
-"""The part of persistence that checkpoints and queues share."""
+"""The persistence code shared by the checkpoint and message services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec.services.base import Context
 from aisexec.services.durable.engine import Durable
 
 UNDECIDED: Final = 2**63
-"""Stands in for the position of a change that a ring change may still roll back."""
+"""A placeholder position, higher than any real one, for a change that a merge may still roll back."""
 
 
 class BasePersistence:
@@ -24,7 +24,7 @@ class BasePersistence:
 
     @property
     def is_configured(self) -> bool:
-        """True if the configuration makes any name durable."""
+        """True if the configuration lists at least one pattern for durable names."""
         return bool(self._context.map.text(self.setting))
 
     def is_durable(self, name: bytes) -> bool:
@@ -35,9 +35,9 @@ class BasePersistence:
 
     @property
     def is_writable(self) -> bool:
-        """True if durable changes take effect at this point in the total order."""
+        """True if changes to durable state can be applied now. All members agree on this for each message."""
         return self._service.is_writable
 
     def on_transfer_complete(self) -> None:
-        """Report that durable state which this node was missing has arrived."""
+        """Tell the durable-state service that a transfer of durable data to this node has finished."""
         self._service.progress()

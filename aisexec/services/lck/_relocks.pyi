@@ -13,7 +13,7 @@ class RelockRequests:
         self, context: Context, requests: Requests, table: Table, outbox: Outbox, relocks: Relocks
     ) -> None: ...
     def lock(self, fallback: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
-        """Grant the lock that the client has just released, or else pass the request to `fallback`."""
+        """Grant the client the lock that it has just released. If that is not possible, call `fallback`."""
 
     def unlock(self, fallback: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
-        """Release a lock with a multicast that can be cancelled, or else pass the request to `fallback`."""
+        """Release a lock with a cancellable multicast. If that is not possible, call `fallback`."""

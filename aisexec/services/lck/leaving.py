@@ -1,7 +1,7 @@
 """Hands over a node's locks when it shuts down cleanly.
 
-Local holders are told that their locks are lost and get time to stop, as if the node were cut off. Once they
-have released them, the node multicasts Leave and other nodes can be granted the locks.
+Local holders are told that their locks are lost, and get time to stop, as they would in a partition. Once the
+holders have released their locks, the node multicasts Leave, and other nodes can be granted the locks.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Leaving:
         self.phase = Phase.IDLE
 
     def begin(self) -> None:
-        """Tell local holders to stop, and send Leave once they have."""
+        """Tell local lock holders to stop, and send the Leave message once they have stopped."""
         assert self.phase is Phase.IDLE
         self.phase = Phase.DRAINING
         self._deadline = self._context.now + STOPPING
@@ -52,10 +52,17 @@ class Leaving:
 
     @property
     def _must_wait(self) -> bool:
-        """True while holders remain, up to the deadline or as long as another service stops processes."""
+        """True while local clients still hold locks and their time to stop has not run out.
+
+        The time is extended for as long as another service is stopping processes.
+        """
         has_time = self._context.now < self._deadline or self._context.others_are_stopping_processes
         return bool(self._requests.holders) and has_time
 
     def delays_shutdown(self, *, synchronised: bool) -> bool:
-        """Return True while the daemon must keep running. A broken ring does not wait to deliver Leave."""
+        """Return True while the lock handover needs the daemon to keep running.
+
+        If the ring is not synchronised, the daemon waits only for local holders, and not for Leave to be
+        delivered.
+        """
         return self.phase is Phase.DRAINING and (synchronised or self._must_wait)

@@ -23,13 +23,13 @@ LCK_UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
 """Total size of unsent messages at which clients get TRY_AGAIN."""
 
 LCK_CALLS_MAX: Final = 1024
-"""Maximum number of calls on one connection that are waiting or whose outcome is uncollected."""
+"""Maximum number of lock calls per connection that are waiting or have an uncollected result."""
 
 LCK_NUMBERS: Final = 1000
 """Number of fencing tokens reserved with each grant, for use by the fast path in `relocks`."""
 
 LCK_CYCLE_STEPS_MAX: Final = 10_000
-"""Maximum number of locks visited in deadlock detection. A larger deadlock ends by timeout."""
+"""Maximum number of locks that deadlock detection visits. Larger deadlocks end only by timeout."""
 
 LCK_LISTED_MAX: Final = 128
 """Maximum number of locks in one response to LIST."""
@@ -39,15 +39,15 @@ class Limits(NamedTuple):
     """The configurable limits. Each field is named after its key in the `lck` section."""
 
     resources: int = 16_384
-    """Number of resources at which local clients can no longer create new ones."""
+    """Local clients cannot create a resource once the cluster has this many."""
     locks: int = 65_536
-    """Number of held and waiting locks at which local requests are refused."""
+    """Local lock requests are refused once the cluster has this many held and waiting locks."""
     opens: int = 1024
     """Maximum number of resources that one connection may have open."""
     fair_ms: int = 1000
     """Milliseconds after which a waiting request takes priority over all newer ones."""
     deadlock_ms: int = 500
-    """Milliseconds that notified holders get to release a lock before a deadlock is reported."""
+    """Milliseconds before a deadlock is reported, if a holder was notified and may still release its lock."""
 
 
 def read_limits(map: Icmap) -> Limits:

@@ -1,11 +1,12 @@
 """Merges the lock tables of partitions. Every node computes the same result from the same inputs.
 
 Each partition is authoritative for what its own clients hold and wait for. A client keeps its lock unless the
-partition that had quorum last (see aisexec.services.precedence) has released it, which that partition does
-only after the holder's lease has expired. Orphan locks have no client, so they are taken from that partition.
+partition that had quorum last (see aisexec.services.precedence) has released it. That partition releases a
+lock only after the holder's lease has expired. Orphan locks have no client, so they are taken from the
+partition that had quorum last.
 
-Conflicting locks can meet if no partition is known to have had quorum. The partition with more nodes then
-wins, and after that the one with the lowest node id.
+Locks can conflict if no partition is known to have had quorum. The partition with more nodes then wins; a tie
+goes to the one with the lowest node id.
 """
 
 from __future__ import annotations
@@ -39,8 +40,9 @@ def merge(
 ) -> Iterator[MergedResource]:
     """Yield the merged state of each resource.
 
-    With `keeps_absent`, the locks of absent nodes are kept until their leases expire. With `keeps_own`, a
-    partition that held a resource at the split may have passed it on among its own clients (see Claim.OWN).
+    If `keeps_absent` is set, the locks of absent nodes are kept until their leases expire. If `keeps_own` is
+    set, a partition that held a resource before the split also keeps any later grants of that resource (see
+    Claim.OWN).
     """
     listed = sorted(tables, key=lambda table: (-table.quorate_ring, -len(table.members), min(table.members)))
     home = {nodeid: index for index, table in enumerate(listed) for nodeid in table.members}
@@ -70,7 +72,7 @@ def _add(partition: _Partition, entry: Entry) -> None:
 def _merge(
     parts: dict[int, _Partition], home: dict[int, int], newest: int, *, keeps_absent: bool, keeps_own: bool
 ) -> _Partition:
-    """Merge one resource. The first `newest` partitions are those that know the newest quorate ring."""
+    """Merge one resource. Partitions with an index below `newest` have seen the latest quorate ring."""
     agreed = _Partition({}, {})
     known = {key: lock for index, one in parts.items() if index < newest for key, lock in one.locks.items()}
     had = {home.get(key.nodeid) for key, lock in known.items() if lock.number and keeps_own}

@@ -1,4 +1,4 @@
-"""Keeps fencing tokens increasing across outages. Each node reserves them on disk ahead of their use."""
+"""Keeps fencing tokens increasing across restarts, by reserving ranges of them on disk before use."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ FILE: Final = "lock_numbers"
 """Name of the file in the state directory that holds the reservation."""
 
 RESERVED: Final = 600_000_000
-"""Number of tokens reserved at a time.
+"""Number of fencing tokens reserved on disk at a time.
 
-Tokens follow the clock in microseconds, so after a restart they may be up to ten minutes ahead of it.
+Tokens track the clock in microseconds, so after a restart they may be up to ten minutes ahead of the clock.
 """
 
 _NUMBER = Struct("<Q")
@@ -33,7 +33,7 @@ class Numbers:
         """Upper bound of all fencing tokens that this node has seen granted."""
 
     def reserve(self, number: int) -> str:
-        """Extend the reservation if `number` is close to its end. Return an error text, or "" on success."""
+        """Reserve more tokens on disk if `number` is near the limit. Return an error text, if any."""
         if number + RESERVED // 2 <= self.reserved:
             return ""
         self.reserved = number + RESERVED

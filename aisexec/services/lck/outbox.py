@@ -17,9 +17,10 @@ from aisexec.services.lck.messages import (
 )
 
 SAFE = frozenset({LockRequest, ForceRelease, Purge, ExpireNode, SetClaim, RenewLease})
-"""Messages that need safe delivery: they extend a lease, or grant a lock without its holder releasing it.
+"""The messages that need safe delivery.
 
-With agreed delivery, a node that is cut off at that moment could hold a lock that no other node knows of.
+Each extends a lease, or can cause a grant other than through a holder's own unlock. With agreed delivery, a
+node that is partitioned at that moment could hold a lock that no other node knows of.
 """
 
 

@@ -1,11 +1,13 @@
 """Quarantines resources on which a client may still be using a lock that the table does not show.
 
-This happens in two ways. A lost node may have delivered the last messages of its ring in the regular
-configuration and granted its own request, while the survivors delivered them in the transitional
-configuration, where nothing is granted. And a client whose lock was dropped by a merge needs time to stop.
+This happens in two ways:
 
-The table still grants such a resource to the next waiter, because it must stay identical on all nodes. Only
-the waiter's own node holds the grant back from its client.
+* A lost node may have granted its own client's request just before the ring broke. The survivors deliver the
+  same request in the transitional configuration, where nothing is granted.
+* A client whose lock was dropped by a merge needs time to stop.
+
+The table still grants a quarantined resource to the next waiter, because the table must stay identical on all
+nodes. The waiter's own node then delays telling its client.
 """
 
 from __future__ import annotations
@@ -27,21 +29,22 @@ class Quarantine:
     def __init__(self, table: Table) -> None:
         self._table = table
         self._refused: list[tuple[bytes, Lock]] = []
-        """Requests delivered since the ring broke that the table rejected."""
+        """The lock requests that the table has rejected since the ring broke."""
         self._requests: dict[bytes, dict[Key, Lock]] = {}
         """Requests that a lost node may have granted to its own clients, by resource name."""
         self._stopping_until: dict[bytes, float] = {}
-        """By resource name, the time until which a holder dropped by a merge may still be stopping."""
+        """For each resource whose holder a merge has dropped, the time until which it may still be in use."""
 
     def on_request(self, name: bytes, lock: Lock) -> None:
-        """Record a request that was delivered while the ring was not synchronised."""
+        """Remember a request that was delivered during a ring change, if the table has rejected it."""
         if lock.key not in self._table.locks:
             self._refused.append((name, lock))
 
     def extra_entries(self, staying: Set[int]) -> Iterator[Entry]:
-        """Yield in-doubt requests that are not in the table, so that joining nodes learn of them.
+        """Yield the requests that a lost node may have granted but that are not in the table.
 
-        A merge treats them as waiting requests. `staying` holds the nodes that came from our previous ring.
+        They are sent with the table so that joining nodes learn of them, and a merge treats them as waiting
+        requests. `staying` holds the members that were also in this node's previous ring.
         """
         known = ((name, lock) for name, locks in self._requests.items() for lock in locks.values())
         for name, lock in (*known, *self._refused):
@@ -66,8 +69,8 @@ class Quarantine:
     def on_merge(self, versions: Sequence[Version[Entry]]) -> None:
         """Update the quarantine after a merge has replaced the table.
 
-        The merged table does not show which locks a lost node held, so every request of an absent node is
-        suspect.
+        The merged table does not show which locks a lost node held, so any request of an absent node may have
+        been granted.
         """
         received = [(name, lock, one.members) for one in versions for name, _, lock in one.entries if lock]
         self._add([*self._take_refused(), *((name, lock) for name, lock, _ in received)])
@@ -79,12 +82,12 @@ class Quarantine:
                 self._stopping_until[name] = math.inf
 
     def on_synchronised(self, now: float) -> None:
-        """Start the grace period of dropped holders, which are notified of their loss at this point."""
+        """Start the grace period for clients whose locks a merge has dropped. They are notified only now."""
         stopping = self._stopping_until.items()
         self._stopping_until = {name: min(until, now + STOPPING) for name, until in stopping if until > now}
 
     def on_node_expired(self) -> None:
-        """End the quarantine for requests of nodes that the table has just dropped."""
+        """End the quarantine for the requests of lost nodes whose leases have expired."""
         self._add(())
 
     def withholds(self, lock: Lock, now: float) -> bool:
@@ -110,7 +113,9 @@ class Quarantine:
         self._requests = found
 
     def _is_in_doubt(self, name: bytes, lock: Lock) -> bool:
-        """Return True if the lock's node is absent but not expired, and the table does not show it as held.
+        """Return True if a lost node may have granted this request without the table showing it.
+
+        That is so while the request's node is absent and its lease has not expired.
         """
         table = self._table
         is_away = lock.key.nodeid not in table.present and self._is_opened(name, lock)

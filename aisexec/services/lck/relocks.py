@@ -1,11 +1,14 @@
 """Lets a client retake a lock that it has just released, without any network traffic.
 
-If the Unlock message is still unsent and no request is waiting, the message is cancelled. The other nodes
-then see a lock that was held throughout. The request handlers are in `_relocks`.
+If the Unlock message is still unsent, it is cancelled. To the other nodes, the lock was then held all the
+time. The request handlers are in `_relocks`.
 
-The client still gets a higher fencing token, from the range reserved with its original grant. That is correct
-only if no other lock has been granted since. So this node must know of no later grant, must not be behind in
-delivery, and no request may be waiting that an unlock elsewhere could satisfy.
+The client still gets a higher fencing token, from the range that was reserved with its original grant. This
+is correct only if no other lock has been granted since, so three conditions must hold:
+
+* This node knows of no later grant.
+* This node has delivered all messages.
+* No request is waiting. An unlock on another node could otherwise grant it.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from aisexec.services.lck.table import Lock, Table
 
 
 class Unlocked(NamedTuple):
-    """A released lock, with its last fencing token and the encoded Unlock message that may be cancelled."""
+    """A lock that has just been released, with its last fencing token and its encoded Unlock message."""
 
     lock: Lock
     number: int
@@ -30,12 +33,14 @@ class Relocks:
     """Decides whether the most recently released lock can be retaken locally."""
 
     def __init__(self, context: Context, table: Table, can_rely_on_grants: Callable[[], bool]) -> None:
-        """`can_rely_on_grants` returns True if local clients may be given locks now."""
+        """Create the fast path. `can_rely_on_grants` returns True if local clients may be given locks now."""
         self._context = context
         self._table = table
         self._can_rely_on_grants = can_rely_on_grants
         self.last: Unlocked | None = None
-        """The most recent release. Only the last multicast can be cancelled."""
+        """The most recently released lock. Earlier ones cannot be retaken: only the last multicast is
+        cancellable.
+        """
 
     def try_retake(self, last: Unlocked) -> bool:
         """Cancel the Unlock message if the lock can be retaken locally; return True if it was cancelled."""

@@ -78,13 +78,13 @@ class GrantPolicy(NamedTuple):
     """The engine's rules for when a grant may be reported to a local client."""
 
     can_rely_on_grants: Callable[[], bool]
-    """Return True if local clients could rely on a lock that is granted now."""
+    """Returns True if it is safe to tell local clients of a grant now."""
     is_quarantined: Callable[[Lock], bool]
-    """Return True if a client elsewhere may still be using a lock that conflicts with this one."""
+    """Returns True if a client elsewhere may still be using a lock that conflicts with the given one."""
     reconcile: Callable[[], None]
-    """Call `Requests.reconcile` and deliver the resulting notifications."""
+    """Calls `Requests.reconcile` and delivers the resulting notifications."""
     seconds_left: Callable[[], float | None]
-    """Return the seconds left on the lease, or None if locks stay valid until revoked."""
+    """Returns the seconds left on the lease, or None if locks stay valid until they are revoked."""
 
 
 class Requests:
@@ -203,7 +203,7 @@ class Requests:
         return name not in resources and len(resources) >= self.limits.resources
 
     def on_opened(self, serial: int, error: CsError) -> None:
-        """Report the result of a delivered Open to its client, if that is still connected."""
+        """Report the result of an Open operation to its client, unless the client has disconnected."""
         session, number, is_async = self._opening.pop(serial, (None, 0, False))
         if session is None:
             return
@@ -226,7 +226,11 @@ class Requests:
         self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.OK)
 
     def _send_close(self, session: Session, opens: Collection[Opened]) -> None:
-        """Multicast Close for `opens`, first releasing withheld grants so that they do not become orphans."""
+        """Multicast Close for each of `opens`.
+
+        Locks that were granted but not yet reported to the client are released first, so that they do not
+        become orphans.
+        """
         closed = {opened.serial for opened in opens}
         any_withheld = self._retry is not None and self._retry.pending
         for serial in session.locks.values() if any_withheld else ():
@@ -317,7 +321,7 @@ class Requests:
         self._report(serial, pending, result, lock.number if result is Result.GRANTED else 0)
 
     def _withhold(self, pending: PendingLock, lock: Lock) -> Result:
-        """Hold back a quarantined grant, and return the result that the client gets instead."""
+        """Delay the grant of a quarantined lock, and return the result to report to the client for now."""
         if lock.flags & LckFlag.NO_QUEUE:
             self._send_unlock(lock.key.serial)
             return Result.NO_QUORUM
@@ -325,9 +329,9 @@ class Requests:
         return Result.WAITS
 
     def _retry_later(self, pending: PendingLock) -> None:
-        """Mark a grant as withheld and schedule another check.
+        """Delay telling the client of a grant, and schedule another check.
 
-        Besides the quarantine, this covers a node that was paused and is only now processing an old grant.
+        This is used for quarantined locks, and when a node that was paused processes an old grant.
         """
         pending.withheld = True
         if self._retry is None or not self._retry.pending:
@@ -389,7 +393,10 @@ class Requests:
             self._outbox.send(Escalate(self._context.wall_time, serial))
 
     def _unlock(self, session: Session, message: bytes) -> None:
-        """Release a lock and reply at once: total order puts this node's later requests after the Unlock."""
+        """Release a lock and reply at once, without waiting for the Unlock message to be delivered.
+
+        That is safe because this node's later requests are ordered after the Unlock.
+        """
         request = LCK_UNLOCK_REQUEST.unpack(message)
         serial = session.locks.pop(request.lock, None)
         error = CsError.NOT_EXIST if serial is None else CsError.OK
@@ -405,7 +412,7 @@ class Requests:
         self._answer(session, LckRequest(request.id), error)
 
     def _cancel(self, serial: int) -> None:
-        """Mark a pending request as cancelled, because it may be granted before its Unlock is delivered."""
+        """Mark a pending request as cancelled, so that a grant which arrives before the Unlock is ignored."""
         if serial in self._pending:
             self._pending[serial].cancelled = True
 
@@ -472,8 +479,7 @@ class Requests:
         self._context.event_at_once(session.client.id, LCK_LOST_NOTICE.pack(notice))
 
     def _on_lock_removed(self, serial: int, result: Result) -> None:
-        """Forget a local holder whose lock has left the table, and report the loss if it did not release it.
-        """
+        """Forget a local holder whose lock is no longer in the table. Notify it if the lock was revoked."""
         if (uncollected := self._tickets.get(serial)) is not None:
             uncollected.outcome = _outcome(LckRequest.WAIT, *ANSWERS[result])
         elif result is Result.LOST:

@@ -24,9 +24,9 @@ class Session:
 
     client: Client
     opens: dict[int, Opened] = field(default_factory=dict)
-    """Open resources, by the client's handle for them."""
+    """The open resources, keyed by the client's resource handle."""
     locks: dict[int, int] = field(default_factory=dict)
-    """Serial numbers of held and awaited locks, by the client's id for them."""
+    """The serial numbers of held and requested locks, keyed by the client's lock id."""
 
 
 class Holder(NamedTuple):
@@ -56,8 +56,8 @@ class PendingLock(BlockedCall):
     """The client's id for the lock."""
     reply: Reply
     cancelled: bool = False
-    """The client no longer wants the lock, though the request in flight may still be granted."""
+    """True if the client no longer wants the lock. The request in flight may still be granted."""
     withheld: bool = False
-    """The table has granted the lock, but the client is not told yet because it cannot rely on it."""
+    """True if the table has granted the lock, but it is not yet safe to tell the client."""
     message: LockRequest
     """The multicast request, kept in case it has to be sent again."""

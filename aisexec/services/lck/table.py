@@ -1,8 +1,8 @@
 """The replicated lock table. It is identical on all nodes, which apply the same operations in total order.
 
-A resource has any number of shared holders or one exclusive holder. When it becomes free, the oldest
-exclusive request is granted, or else all shared requests. An escalated request, one that has waited for long,
-goes before all newer ones of either mode.
+A resource has any number of shared holders or one exclusive holder. When a resource becomes free, the oldest
+exclusive request is granted. If there is none, all shared requests are granted. A request that has waited for
+a long time is escalated, and then goes before all newer requests of either mode.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _MICROSECOND = 1000
 
 
 class Owner(NamedTuple):
-    """A client thread on one connection: the unit that deadlock detection works with."""
+    """The owner of a lock for deadlock detection: one thread of one client connection."""
 
     nodeid: int
     client: int
@@ -51,7 +51,7 @@ class Lock:
         self.mode = mode
         self.flags = flags
         self.signal = signal
-        """A value from the client, passed to holders that block this request."""
+        """A client-supplied value that is passed to the lock holders which block this request."""
         self.orphan = False
         """True if the lock has outlived its resource handle (SA_LCK_LOCK_ORPHAN)."""
         self.since = since
@@ -73,7 +73,7 @@ class Resource:
         self.waiting: dict[Key, Lock] = {}
         """Waiting requests, oldest first."""
         self.escalated: dict[Key, Lock] = {}
-        """The waiting requests that have been escalated. Invariant: a subset of `waiting`."""
+        """The waiting requests that have waited long enough to get priority. Always a subset of `waiting`."""
 
     @property
     def exclusive(self) -> bool:
@@ -98,14 +98,14 @@ class Result(Enum):
 
 
 class Outcome(NamedTuple):
-    """A result that the lock's own node must report to its client."""
+    """The result for a lock or request, which the requesting node must report to its client."""
 
     lock: Lock
     result: Result
 
 
 class Blocking(NamedTuple):
-    """A notification for the holder of `held`, which asked to be told, that the request `by` is waiting."""
+    """A notification to the holder of the lock `held` that the request `by` is waiting for that lock."""
 
     held: Lock
     by: Lock
@@ -122,16 +122,19 @@ class Table:
         self.number = 0
         """The highest fencing token that has been granted or reserved with a grant."""
         self.is_granting = False
-        """False while granting is suspended: during a membership change, or without a claim."""
+        """True if locks may be granted. False in a membership change, or without the right to grant."""
         self.restricted_to: frozenset[bytes] | None = None
-        """The only resources that may be granted under Claim.OWN; None if there is no restriction."""
+        """The only resources that may be granted, or None for no restriction. It is set under Claim.OWN."""
         self.present: frozenset[int] = frozenset()
-        """The current members. Only their waiting requests are granted."""
+        """The current members. Waiting requests from other nodes are not granted."""
         self.outcomes: list[Outcome] = []
         self.blocking: list[Blocking] = []
         self._waits: dict[Owner, dict[Key, Lock]] = {}
         self._ungranted_at = 0
-        """Latest timestamp of an operation that granted nothing here but may have on a lost node."""
+        """The time of the latest operation that might have granted a lock while granting was suspended here.
+
+        A lost node may have made that grant, with a fencing token based on this time.
+        """
 
     @property
     def grants_everything(self) -> bool:
@@ -139,7 +142,7 @@ class Table:
         return self.is_granting and self.restricted_to is None
 
     def token_bound(self, unseen: int) -> int:
-        """Return the highest fencing token that a node with `unseen` more grants than ours can have used."""
+        """Return the highest fencing token that another node can have used after `unseen` more grants."""
         passed = self._ungranted_at // _MICROSECOND
         return max(self.number, passed) + unseen * LCK_NUMBERS if unseen else self.number
 
@@ -151,7 +154,7 @@ class Table:
     # Resources.
 
     def open(self, name: bytes, key: Key, *, create: bool) -> bool:
-        """Open a handle on a resource. Return False if it does not exist and `create` is not set."""
+        """Open a handle on a resource. Return False if the resource does not exist and `create` is False."""
         resource = self.resources.get(name)
         if resource is None:
             if not create:
@@ -258,7 +261,7 @@ class Table:
             self._serve(resource, time)
 
     def set_granting(self, time: int, *, allowed: bool, own: bool = False) -> None:
-        """Resume or suspend granting. With `own`, grant only resources that current members already hold."""
+        """Resume or suspend granting. If `own` is set, grant only resources that members already hold."""
         self.is_granting, self._ungranted_at = allowed, 0
         if not own:
             self.restricted_to = None
@@ -269,7 +272,9 @@ class Table:
             self._serve(resource, time)
 
     def notify_first_waiter(self, resource: Resource, lock: Lock) -> None:
-        """Queue a notification of the first waiter for a new holder, if it asked for one and they conflict.
+        """Tell the new holder of `lock` about the first waiting request, if the two conflict.
+
+        Only holders that asked for waiter notifications are told.
         """
         first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.NOTIFY_HOLDER else None
         if first is not None and LckMode.EXCLUSIVE in (lock.mode, first.mode):
@@ -314,7 +319,8 @@ class Table:
     def _is_free_for(self, resource: Resource, lock: Lock) -> bool:
         """Return True if a new request can be granted at once.
 
-        A shared request may overtake escalated ones only if its thread already holds the resource.
+        A shared request may overtake escalated (long-waiting) requests only if its thread already holds the
+        resource.
         """
         if not resource.held:
             return self._next(resource) is None
@@ -398,9 +404,10 @@ class Table:
             self.outcomes.append(Outcome(lock, result))
 
     def _find_cycle(self, resource: Resource, lock: Lock) -> list[Lock] | None:
-        """Return the blocking locks visited if waiting for `lock` closes a wait-for cycle, else None.
+        """Detect whether waiting for `lock` would deadlock. Return None if it would not.
 
-        See E. G. Coffman et al., System Deadlocks, 1971.
+        Otherwise return the held locks that the search visited. See E. G. Coffman et al., System Deadlocks,
+        1971.
         """
         seen: dict[Owner, Lock] = {}
         ahead = [(resource, lock)]

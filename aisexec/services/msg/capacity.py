@@ -25,16 +25,16 @@ _STATUS = struct.Struct("<I")
 
 
 class Capacity:
-    """Logs and publishes threshold crossings."""
+    """Logs and publishes an event when a queue or group becomes nearly full or has room again."""
 
     def __init__(self, context: Context, publisher: Evt | None) -> None:
-        """`publisher` is None on a node without the event service."""
+        """Create the reporter. `publisher` is None on a node without the event service."""
         self._context = context
         self._publisher = publisher
         self._lines = RateLimit(LOG_INTERVAL)
 
     def report(self, crossed: Iterable[Queue | Group]) -> None:
-        """Report these threshold crossings if this node is the coordinator."""
+        """Report queues and groups that have crossed a capacity threshold, if this is the coordinator."""
         context = self._context
         if context.nodeid != min(context.members_with(SERVICE), default=context.nodeid):
             return

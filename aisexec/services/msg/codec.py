@@ -1,4 +1,4 @@
-"""The wire encoding of the message service's messages. It is byte for byte that of release 1.3.4.
+"""The wire encoding of the message service's messages, which is identical to that of release 1.3.4.
 
 Decoders raise AnomalyError, BadMessageError or ShortBufferError for malformed input.
 """
@@ -31,7 +31,7 @@ PID_MAX: Final = 2**32 - 1
 
 
 class Function(IntEnum):
-    """The function number in a message's header. Those up to COMPLETE are control operations."""
+    """The function number in a message's header. OPEN to COMPLETE are the control operations."""
 
     OPEN = 0
     CLOSE = 1
@@ -145,7 +145,8 @@ def _unpack_named(function: Function, head: MsgOp, message: bytes) -> m.Operatio
     between = MSG_OP.size + head.name_size
     end = between + head.other_size
     if max(head.name_size, head.other_size) > NAME_MAX or end > len(message):
-        raise AnomalyError(f"{function.name} with names of {head.name_size} and {head.other_size} bytes")
+        sizes = f"{head.name_size} and {head.other_size} bytes"
+        raise AnomalyError(f"{function.name} has names that are too long or truncated ({sizes})")
     name, other = message[MSG_OP.size : between], message[between:end]
     match function:
         case Function.OPEN:
@@ -170,7 +171,7 @@ def _unpack_named(function: Function, head: MsgOp, message: bytes) -> m.Operatio
 
 
 class MsgSend(NamedTuple):
-    """The start of SEND and REPLY. The sender's name, the data and the destination's name follow."""
+    """The header of SEND and REPLY. The sender's name, the data and the destination's name follow."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     reply_room: U64
@@ -219,7 +220,7 @@ def unpack_reply(message: bytes) -> m.Reply:
 
 
 class MsgTaken(NamedTuple):
-    """The start of TAKEN. One MsgTakenFrom follows for each queue."""
+    """The header of a TAKEN message. One MsgTakenFrom follows for each queue."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     serial: U64
@@ -228,7 +229,7 @@ class MsgTaken(NamedTuple):
 
 
 class MsgTakenFrom(NamedTuple):
-    """The layout of a Removal."""
+    """The wire layout of a `Removal`, which tells how far one queue has been read."""
 
     queue_serial: U64
     upto: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
@@ -236,14 +237,14 @@ class MsgTakenFrom(NamedTuple):
 
 
 class MsgContents(NamedTuple):
-    """The start of CONTENTS. One MsgContent follows for each message."""
+    """The header of a CONTENTS message. One MsgContent follows for each queued message."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     ring_seq: U64
 
 
 class MsgContent(NamedTuple):
-    """The layout of a Content. The complete message of `size` bytes follows."""
+    """The wire layout of a `Content`. It is followed by the queued message, which has `size` bytes."""
 
     queue_serial: U64
     place: U64
@@ -267,7 +268,7 @@ def pack_taken(taken: m.Taken) -> bytes:
 
 
 def unpack_taken(message: bytes) -> m.Taken:
-    """Decode a Taken. Its removals are decoded and checked as they are iterated."""
+    """Decode a TAKEN message. Its removals are decoded and checked lazily."""
     head = MSG_TAKEN.unpack(message)
     return m.Taken(head.serial, m.Epoch(head.epoch_seq, head.epoch_nodeid), _removals(message))
 
@@ -290,7 +291,7 @@ def pack_contents(contents: m.Contents) -> bytes:
 
 
 def unpack_contents(message: bytes) -> m.Contents:
-    """Decode a Contents. Its messages are decoded and checked as they are iterated."""
+    """Decode a CONTENTS message. The queued messages in it are decoded and checked lazily."""
     return m.Contents(MSG_CONTENTS.unpack(message).ring_seq, _contents(message))
 
 
@@ -300,18 +301,18 @@ def _contents(message: bytes) -> Iterator[m.Content]:
         head = MSG_CONTENT.unpack(message, at)
         at += MSG_CONTENT.size
         if head.size < MSG_STORED.size or head.priority >= PRIORITIES:
-            raise BadMessageError(f"CONTENTS with a message of {head.size} bytes, priority {head.priority}")
+            raise BadMessageError(f"CONTENTS has an invalid size {head.size} or priority {head.priority}")
         queue = Key(head.queue_nodeid, head.queue_serial)
         yield m.Content(queue, head.priority, head.place, payload(message, at, head.size))
         at += head.size
 
 
-# STATE. Its head is that of aisexec.services.exchange. This service uses the head's `quorate_ring` for the
-# protocol version, and its `latest` for the sender's wall clock.
+# STATE. The header is defined in aisexec.services.exchange. This service uses its `quorate_ring` field for
+# the protocol version, and its `latest` field for the sender's wall clock.
 
 
 def state_head(ring_seq: int, wall_time: int, origin: Origin) -> State:
-    """Return the head of this node's STATE messages."""
+    """Return the header for this node's STATE messages."""
     return State(ring_seq, PROTOCOL_VERSION, wall_time, origin)
 
 
@@ -366,7 +367,7 @@ class QueueBody(NamedTuple):
     changed_serial: U64
     changed_nodeid: U32
     opener_nodeid: U32
-    """0 if the queue is closed."""
+    """The node of the client that has the queue open, or 0 if the queue is closed."""
     pid: U32
     linked: U8
     flags: U8
@@ -386,7 +387,7 @@ _FIXED_SIZES: Final = {
     Kind.GROUP: 0,
     Kind.MOVED: _KEY.size,
 }
-"""The bytes of each kind's body that come before the name, if it has one."""
+"""For each kind of snapshot entry, the size of the fixed part of its body. A name may follow that part."""
 
 
 def pack_queue(entry: m.QueueEntry) -> bytes:
@@ -472,7 +473,7 @@ def _unpack_entry(head: EntryHead, body: bytes) -> m.Entry:
     name_size = len(body) - _FIXED_SIZES.get(kind, len(body))
     bad_heads = kind is Kind.HEADS and (head.priority >= PRIORITIES or len(body) % HEAD_SIZE)
     if not 0 <= name_size <= NAME_MAX or bad_heads:
-        raise BadMessageError(f"{kind.name} entry of {len(body)} bytes")
+        raise BadMessageError(f"{kind.name} entry has an invalid size ({len(body)} bytes) or priority")
     match kind:
         case Kind.APPLIED:
             if key.serial > SERIAL_MAX:

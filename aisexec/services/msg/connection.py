@@ -31,4 +31,4 @@ class Connection:
     in_flight: int = 0
     """The number of asynchronous calls whose operations have not been delivered yet."""
     deferred: deque[Callable[[], None]] = field(default_factory=deque)
-    """Requests that wait for the asynchronous calls, so that results reach the client in call order."""
+    """Requests deferred until earlier asynchronous calls finish, so that results arrive in call order."""

@@ -46,11 +46,11 @@ from aisexec_ipc.layouts.msg import SERVICE_NAME
 
 
 class Mode(Enum):
-    """Whether the service serves clients. In every mode but SERVING, nothing is sent or read for them."""
+    """The operating mode of the message service. Clients' sends and reads proceed only in SERVING."""
 
     SYNCHRONISING = auto()
     ACTIVATED = auto()
-    """The table is synchronised, but the readers still have to be attached to it. Quorum may be missing."""
+    """The table is synchronised, but reading has not resumed. The node may be waiting for quorum."""
     SERVING = auto()
     SUSPENDED = auto()
     """Quorum was lost without a membership change, and `partition: wait` is set."""
@@ -175,7 +175,7 @@ class Msg(Service):
         self._operations.on_taken(nodeid, codec.unpack_taken(message))
 
     def _on_contents(self, nodeid: int, message: bytes) -> None:
-        """Fill placeholders with transferred messages, and serve the readers that waited for them."""
+        """Replace placeholders with transferred messages, and serve the readers waiting for them."""
         ring_seq, contents = codec.unpack_contents(message)
         if ring_seq == self._sync.ring_seq:
             for content in contents:
@@ -193,12 +193,12 @@ class Msg(Service):
             self.calls.submit(Complete(self._sync.ring_seq))
 
     def _release_results(self) -> None:
-        """Send the delayed results if every member has every message and this node is serving."""
+        """Send the delayed results to clients, if all members have all messages and this node is serving."""
         if not self._transfer.lacking and not self._outbox.closed:
             self.calls.release_delayed_results()
 
     def _submit_expiry(self, queue: Queue) -> None:
-        """Multicast a queue's expiry if that is possible now. The timer retries as long as it is due."""
+        """Multicast a queue's expiry, if possible now. The expiry timer retries until the queue is gone."""
         if not self._outbox.closed and not self._operations.is_blocked(queue):
             self.calls.submit(Expire(queue.key, queue.close_time))
 
@@ -216,7 +216,7 @@ class Msg(Service):
         along = {*trans, here} if old_ring else {here}
         self.calls.reading.epoch = Epoch(old_ring, min(along))
         self.calls.reading.put_back()
-        # Nodes that lack different contents have the same queues, but are separate partitions in the merge.
+        # Nodes that lack different message contents count as separate partitions in the merge.
         alike = {nodeid for nodeid in along if lacking.get(nodeid) == lacking.get(here)}
         self._sync = self._new_sync(ring_id.seq, Origin(old_ring, min(alike)))
 
@@ -229,7 +229,7 @@ class Msg(Service):
     def _on_state(self, nodeid: int, message: bytes) -> None:
         if nodeid not in self.context.members_with(SERVICE):
             raise AnomalyError("queue snapshot from a node that is not a member with the message service")
-        # This is the check that catches every release before 1.3.4.
+        # This check rejects every release before 1.3.4.
         if codec.protocol_version(message) < codec.PROTOCOL_VERSION:
             self.context.refuse_outdated(nodeid)
         else:
@@ -263,7 +263,7 @@ class Msg(Service):
         self.calls.tracking.compare(groups)
 
     def on_synchronised(self) -> None:
-        """Resume serving clients if quorum allows it, and start sending missing contents."""
+        """Resume serving clients if quorum allows, and start sending message contents that others lack."""
         self.table.synchronised = True
         self._expiry.watch_all()
         self.on_quorum_changed()
@@ -277,7 +277,7 @@ class Msg(Service):
         return context.map.text("msg.partition") == "wait"
 
     def on_quorum_changed(self) -> None:
-        """Suspend or resume the service. With `partition: wait`, it needs quorum to serve clients."""
+        """Suspend or resume the service. It is suspended without quorum only if `partition: wait` is set."""
         if not self.table.synchronised:
             return
         mode = self._mode

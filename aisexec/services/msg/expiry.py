@@ -17,10 +17,10 @@ from aisexec.services.serials import Key
 from aisexec_ipc.layouts.sa import TIME_END
 
 RETRY_INTERVAL: Final = 1.0
-"""Seconds after which the expiry of a queue that still exists is multicast again."""
+"""Seconds between repeated expiry multicasts for a queue that has not been deleted yet."""
 
 LONGEST_WAIT: Final = 3600.0
-"""Longest timer in seconds. A longer retention time is waited out in several steps."""
+"""The longest timer interval in seconds. Longer retention times use several timers in a row."""
 
 
 class Expiry:

@@ -1,4 +1,4 @@
-"""Queue groups and their distribution policies. Every node makes the same choice."""
+"""Queue groups and their distribution policies. All nodes choose the same queue for each message."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Group:
         self.name = name
         self.policy = policy
         self.members: dict[Key, tuple[Key, Queue]] = {}
-        """Maps a member's key to the operation that inserted it and the queue, in order of insertion."""
+        """The members in order of insertion. Maps a queue's key to (key of the insert operation, queue)."""
         self.next = 0
         """Index of the member that gets the next round-robin message."""
         self.reached = False
@@ -31,12 +31,12 @@ class Group:
         return [queue for _, queue in self.members.values()]
 
     def insert(self, inserted: Key, queue: Queue) -> None:
-        """Append a queue to the members. `inserted` identifies the operation."""
+        """Append a queue to the members. `inserted` is the key of the insert operation."""
         self.members[queue.key] = inserted, queue
         queue.groups.add(self.name)
 
     def remove(self, queue: Queue) -> None:
-        """Remove a member. If it was next in the round robin, its successor is next."""
+        """Remove a member queue. The round robin continues in the same order without it."""
         place = list(self.members).index(queue.key)
         del self.members[queue.key]
         queue.groups.discard(self.name)
@@ -46,7 +46,7 @@ class Group:
             self.next = 0
 
     def choose(self, nodeid: int, priority: int, fits: Callable[[Queue], bool]) -> Sequence[Queue]:
-        """Return the queues that get a message sent by `nodeid`: none if no member has room."""
+        """Return the member queues that get a message sent by `nodeid`. Full queues are never chosen."""
         queues = self.queues
         if self.policy == MsgPolicy.BROADCAST:
             return [queue for queue in queues if fits(queue)]

@@ -1,8 +1,8 @@
 """Version vectors: which operations of each node a replica has applied.
 
-Within one incarnation (one run of a daemon), a replica that applies an operation has also applied the earlier
-ones, directly or through a merge. It may have missed a whole earlier incarnation, so each incarnation has its
-own range of serial numbers.
+An incarnation is one run of a node's daemon. A replica that has applied an operation has also applied all
+earlier ones of the same incarnation, directly or through a merge. But the replica may have missed a whole
+earlier incarnation, so each incarnation has its own range of serial numbers.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from aisexec.services.msg.limits import MSG_INCARNATIONS_MAX
 
 
 class SerialRange(NamedTuple):
-    """An inclusive range of serial numbers: the applied operations of one incarnation of a node."""
+    """The serial numbers, inclusive, of the operations applied from one run of a node's daemon."""
 
     first: int
     last: int
 
 
 Incarnations = Mapping[int, tuple[SerialRange, ...]]
-"""For each node id, the applied range of each incarnation, oldest first."""
+"""A version vector. Maps a node id to the applied serial numbers of each run of its daemon, oldest first."""
 
 
 def united(known: Iterable[Incarnations]) -> dict[int, tuple[SerialRange, ...]]:

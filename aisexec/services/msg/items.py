@@ -1,7 +1,8 @@
-"""The two forms of a queued message: complete (MSG_STORED and payload), or a head as a placeholder.
+"""The two forms of a queued message: the complete message, or a placeholder.
 
-A joining node learns of a message before it receives the content. Both forms are plain bytes, which are
-compact and cost the garbage collector nothing. They are also sent and journalled as they are.
+A complete message is MSG_STORED followed by the payload. A placeholder is only a short head, which a joining
+node stores until the content arrives. Both forms are plain bytes, which are compact, cost the garbage
+collector nothing, and can be sent and journalled unchanged.
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ from aisexec_ipc.layouts.msg import MSG_MESSAGE, MSG_RECEIVED_RESPONSE, MsgMessa
 
 
 class MsgStored(NamedTuple):
-    """The start of a complete message. The sender's name and the data follow.
+    """The header of a complete queued message. The sender's name and the data follow.
 
-    It equals what follows the ticket in a MsgReceivedResponse, so that delivery needs no re-encoding.
-    `copies` is padding there; here it is 1 if the message was broadcast to a group.
+    The layout matches MsgReceivedResponse after its ticket field, so a message can be delivered without
+    re-encoding. `copies` is 1 if the message was broadcast to a group; in the response, that field is
+    padding.
     """
 
     sender_id: U64
@@ -33,12 +35,12 @@ MSG_STORED = Layout(MsgStored, align=0)
 assert MSG_RECEIVED_RESPONSE.size - MSG_RECEIVED_RESPONSE.offset_of("sender_id") == MSG_STORED.size
 
 HEAD: Final = struct.Struct("<QII")
-"""A message head: the sender's serial number, its node id, and the data size with the flags below."""
+"""The layout of a message's head: serial number, sender's node id, and data size plus the flags below."""
 
 HEAD_SIZE: Final = HEAD.size
 
 ABSENT: Final = 1 << 31
-"""Flag in a head's size field during synchronisation: the reporting node lacks the content."""
+"""Flag in a head's size field: the node that sent the snapshot lacks this message's content."""
 
 COPY: Final = 1 << 30
 """Flag in a head's size field: the message was broadcast to all queues of a group."""
@@ -46,7 +48,7 @@ COPY: Final = 1 << 30
 SIZE: Final = COPY - 1
 
 IDENT_SIZE: Final = 12
-"""Bytes of a message's identity (serial number and node id), which both forms contain."""
+"""The size in bytes of a message's identity, which is its serial number and its sender's node id."""
 
 STORED_IDENT_AT: Final = MSG_STORED.offset_of("serial")
 
@@ -64,12 +66,12 @@ def data_size(stored: bytes) -> int:
 
 
 def as_copy(stored: bytes) -> bytes:
-    """Return a complete message marked as broadcast to a group."""
+    """Return a copy of a complete message that is marked as having been broadcast to a group."""
     return stored[:_COPIES_AT] + _U32.pack(1) + stored[_COPIES_AT + _U32.size :]
 
 
 def content_of(item: bytes) -> bytes:
-    """Return the complete message, or b"" for a placeholder."""
+    """Return `item` if it is a complete message, or b"" if it is only a placeholder."""
     return item if len(item) > HEAD_SIZE else b""
 
 
@@ -79,7 +81,7 @@ def size_of(item: bytes) -> int:
 
 
 def head_of(item: bytes) -> bytes:
-    """Return the head that describes a message in a snapshot."""
+    """Return a message's head: its identity, size and flags, as listed in a snapshot."""
     if len(item) == HEAD_SIZE:
         serial, nodeid, size = HEAD.unpack(item)
         return HEAD.pack(serial, nodeid, size | ABSENT)
@@ -88,5 +90,5 @@ def head_of(item: bytes) -> bytes:
 
 
 def cut(chunk: bytes) -> Iterator[bytes]:
-    """Split concatenated heads."""
+    """Split a byte string of concatenated message heads into single heads."""
     return (chunk[at : at + HEAD_SIZE] for at in range(0, len(chunk), HEAD_SIZE))

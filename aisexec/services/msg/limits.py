@@ -1,7 +1,7 @@
 """Limits of the message service: constants, and the settings in section msg of corosync.conf.
 
-Settings apply to the local clients only. Replicated state must not depend on them, so an operation carries
-its sender's limit, and all other replicated limits are constants.
+Settings apply to local clients only, because replicated state must not depend on a node's configuration. A
+limit that affects replicated state is either a constant or is carried in the operation by its sender.
 """
 
 from __future__ import annotations
@@ -21,28 +21,28 @@ MSG_MEMBERS_MAX: Final = 1024
 """Maximum number of queues in a group."""
 
 MSG_UNLINKED_MAX: Final = 256
-"""Number of tombstones kept for unlinked queues, so that a merge does not bring them back."""
+"""Maximum number of tombstones for unlinked queues. They keep a merge from restoring those queues."""
 
 MSG_MOVED_MAX: Final = 256
-"""Number of redirections kept for queues that were merged into another queue of the same name."""
+"""Maximum number of redirections from a merged queue to the queue of the same name that absorbed it."""
 
 MSG_REFUSED_MAX: Final = 1024
-"""Number of refused messages that are remembered. It exceeds the number in flight when a ring breaks."""
+"""Maximum number of refused messages to remember. It exceeds the number in flight when a ring breaks."""
 
 MSG_INCARNATIONS_MAX: Final = 16
-"""Number of incarnations of a node whose applied operations are remembered."""
+"""Number of daemon runs per node for which the applied operations are remembered."""
 
 MSG_UNSENT_MAX: Final = 65_536
-"""Number of local operations waiting for the send queue at which clients get TRY_AGAIN."""
+"""Clients get TRY_AGAIN when this many local operations are waiting for room in the send queue."""
 
 MSG_UNSENT_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Bytes of local operations waiting for the send queue at which clients get TRY_AGAIN."""
+"""Clients get TRY_AGAIN when the local operations waiting to be sent total this many bytes."""
 
 MSG_PART_BYTES: Final = 32 * 1024
 """Maximum payload of a CONTENTS message in bytes, unless a single queued message is longer."""
 
 MSG_HEADS_MAX: Final = 1024
-"""Maximum number of message heads in one snapshot entry, and so in one step of a merge."""
+"""Maximum number of messages listed in one snapshot entry, and handled in one step of a merge."""
 
 MSG_LISTED_MAX: Final = 128
 """Maximum number of queues or group members in one response to LIST or LIST_GROUPS."""
@@ -51,7 +51,7 @@ MSG_BROWSED_MAX: Final = 1024
 """Maximum number of messages in one response to BROWSE."""
 
 MSG_BROWSED_BYTES_MAX: Final = 256 * 1024
-"""A response to BROWSE gets no further message once it has this many bytes."""
+"""No further message is added to a BROWSE response once it has this many bytes."""
 
 MSG_MANY_MAX: Final = 256
 """Maximum number of messages in one response to GET_MANY."""

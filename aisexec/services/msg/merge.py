@@ -1,9 +1,13 @@
-"""Merge the tables of several partitions. Every node computes the same result from the same snapshots.
+"""Merges the queue tables of several partitions. Every node computes the same result.
 
-Each partition has a version vector of the operations that it has applied. If it has applied an operation
-and no longer has the result, the result was read, closed or unlinked, and stays deleted. If it has not
-applied the operation, the result is new to it, and is kept. This is an observed-remove set without
-tombstones (A. Bieniusa et al., An optimized conflict-free replicated set, 2012).
+Each partition has a version vector of the operations that it has applied. Suppose that a partition lacks
+something that an operation created, such as a message or a queue:
+
+* If the partition has applied the operation, then it has since deleted the object, which stays deleted.
+* Otherwise the object is new to the partition, and is kept.
+
+This is an observed-remove set without tombstones (A. Bieniusa et al., An optimized conflict-free replicated
+set, 2012).
 
 Where order matters, the partition with more nodes comes first, and then the one with the lowest node id.
 """
@@ -25,10 +29,10 @@ from aisexec.services.serials import Key
 
 
 class Merger:
-    """One merge, as one node computes it. Run `steps` to the end, and then call `install`."""
+    """Computes the merge of all partitions' queues. Run `steps` to the end, and then call `install`."""
 
     def __init__(self, partitions: Iterable[Partition], table: Table, here: int, now: float) -> None:
-        """`table` is this node's table, `here` its node id, and `now` the time on its monotonic clock."""
+        """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
         self._partitions = sorted(partitions, key=lambda one: (-len(one.members), min(one.members)))
         known_as = unions(pair for one in self._partitions for pair in one.moved.items())
         for partition in self._partitions:
@@ -36,7 +40,7 @@ class Merger:
         self._table = table
         own = next(one for one in self._partitions if here in one.members)
         self.is_authoritative = own.is_authoritative
-        """True if this node's durable queues count in the merge."""
+        """True if this node's durable queues are up to date, so that the merge uses them."""
         self._queues, self._moved = _one_for_each_name(_surviving_queues(self._partitions, now))
         self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as)
 
@@ -47,7 +51,7 @@ class Merger:
 
     @property
     def lacking(self) -> dict[int, int]:
-        """Maps each node that lacks contents to the lowest node of its partition."""
+        """Maps each node that lacks message contents to the lowest node id in its partition."""
         return {
             nodeid: min(partition.members)
             for index, partition in enumerate(self._partitions)
@@ -60,13 +64,17 @@ class Merger:
         return self._messages.merge(self._queues, self._moved)
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
-        """Return whether a partition that lacks our `removal` may have given the message to a reader."""
+        """Return True if a client in another partition may also have read this message.
+
+        `removal` is the operation by which this node removed the message. Partitions that applied it do not
+        count.
+        """
         if not self.is_authoritative and queue in self._queues and self._queues[queue].durable:
             return not self.authority_applied(*removal)
         return self._messages.is_dropped(queue, stored, removal)
 
     def authority_applied(self, nodeid: int, serial: int) -> bool:
-        """Return whether an authoritative partition has applied an operation without refusing it."""
+        """Return True if a partition with up-to-date durable state has applied and accepted an operation."""
         return any(
             one.is_authoritative and one.has_applied(nodeid, serial) and (nodeid, serial) not in one.refused
             for one in self._partitions
@@ -75,7 +83,7 @@ class Merger:
     def install(self) -> None:
         """Replace this node's table with the merged one."""
         partitions, table = self._partitions, self._table
-        # Rule: only a node's own partition knows which replies it awaits, and which incarnation is running.
+        # Only a node's own partition knows which replies the node awaits and which daemon run is current.
         awaited = {
             sender_id: reply
             for one in partitions
@@ -92,7 +100,7 @@ class Merger:
         table.remember_unlinked(chain.from_iterable(one.unlinked for one in partitions))
 
     def _refused(self) -> Iterator[Key]:
-        """Yield the messages that were discarded with stale durable state, or that no partition accepted."""
+        """Yield the keys of messages that no partition accepted or that were in an outdated queue."""
         partitions = self._partitions
         yield from (k for one in partitions for k in one.discarded_messages if not self.authority_applied(*k))
         for key in dict.fromkeys(chain.from_iterable(one.refused for one in partitions)):
@@ -106,8 +114,8 @@ class Merger:
 def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Queue]:
     """Yield the queues that survive the merge, without their messages.
 
-    Rule: an unlink or expiry wins, unless another partition has opened the queue or sent to it without the
-    deleting partition's knowledge. A queue that is still open survives, if necessary without its name.
+    A queue that one partition has unlinked or expired is deleted, unless another partition has opened it or
+    sent to it in the meantime. A queue that is still open always survives, but may lose its name.
     """
     durable, stale = resolve_durable_queues(partitions)
     for key in dict.fromkeys(chain.from_iterable(one.queues for one in partitions)):
@@ -132,13 +140,16 @@ def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Q
 
 
 def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
-    """Return whether each of `others` has missed some holder's last open of the queue or send to it."""
+    """Return True if every partition in `others` has missed an open or send that one of `holders` saw."""
     changes = [one.queues[key].changed for one in holders]
     return all(any(not other.has_applied(*change) for change in changes) for other in others)
 
 
 def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
-    """Build an empty queue with the first holder's attributes, and the latest change and close of any."""
+    """Return an empty queue that combines the partitions' copies of it.
+
+    The attributes come from the first partition. The last change and the close time are the latest of all.
+    """
     entries = [one.queues[key] for one in holders]
     first = entries[0]
     queue = Queue(key, first.name, first.attributes)
@@ -151,15 +162,16 @@ def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
 
 
 def _first_opener(*openers: Opener | None) -> Opener | None:
-    """Return the opener that keeps a queue. Rule: the client that opened it first wins."""
+    """Return the client that opened the queue first. That client keeps the queue after a merge."""
     return min(filter(None, openers), key=lambda opener: (opener.time, opener.key), default=None)
 
 
 def _one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
-    """Merge linked queues of the same name. Return the remaining queues and the new redirections.
+    """Merge linked queues that have the same name. Return the remaining queues and the new redirections.
 
-    Rule: the oldest queue absorbs the others. If it thereby becomes durable, it takes the durable queue's
-    creation flags and retention time, so that durable messages do not expire earlier than was promised.
+    The oldest queue absorbs the others. If it absorbs a durable queue and was not durable before, it takes
+    over that queue's creation flags and retention time, so that durable messages do not expire earlier than
+    promised.
     """
     found: dict[Key, Queue] = {}
     names: dict[bytes, Queue] = {}
@@ -185,8 +197,8 @@ def _groups(
 ) -> dict[bytes, Group]:
     """Merge the queue groups.
 
-    Rule: groups of the same name become one, with the oldest one's policy and the members of all. A group
-    or member that any partition has deleted stays deleted.
+    Groups of the same name become one group, with the policy of the oldest and the members of all. A group or
+    member that any partition has deleted stays deleted.
     """
     found: dict[bytes, Group] = {}
     for name in dict.fromkeys(chain.from_iterable(one.groups for one in partitions)):
@@ -209,7 +221,7 @@ def _groups(
 
 
 def _is_deleted(partitions: Sequence[Partition], group: GroupEntry) -> bool:
-    """Return whether some partition has applied a group's creation and no longer has that group."""
+    """Return True if some partition has created this group and deleted it since."""
     name, key = group.name, group.key
     informed = (one for one in partitions if one.has_applied(*key))
     return any(name not in one.groups or one.groups[name].key != key for one in informed)

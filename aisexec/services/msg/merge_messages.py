@@ -1,9 +1,9 @@
-"""Merge the messages of all partitions, so that each is kept once and all nodes have the same order.
+"""Merges the messages of all partitions, so that each is kept once and all nodes have the same order.
 
-Rule: a message survives unless a partition that knows its queue has removed it. The survivors are ordered by
-partition, and keep their order within each.
+A message survives unless a partition that has the message's queue has removed the message. The survivors are
+ordered by partition, and keep their order within each partition.
 
-The work is done in small steps (generators), so that it never holds up the token.
+The work is done in small steps (generators), so that it never delays the token.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ class MessageMerge:
         before: Mapping[Key, Queue],
         known_as: Mapping[Key, Key],
     ) -> None:
-        """`before` are this node's queues; `known_as` maps each merged queue to the oldest of its set."""
+        """Prepare the merge. `before` holds this node's queues from before the merge.
+
+        `known_as` maps each queue that was ever merged with others to the oldest of those queues.
+        """
         self._unsorted: dict[tuple[Key, int], Area] = {}
         self._partitions = partitions
         self._own = own
@@ -59,7 +62,7 @@ class MessageMerge:
         """The number of messages whose contents this node must receive."""
 
     def merge(self, queues: Mapping[Key, Queue], moved: Mapping[Key, Key]) -> Iterator[None]:
-        """Fill `queues` with the surviving messages. `moved` redirects queues that are being merged."""
+        """Fill `queues` with the surviving messages. `moved` maps absorbed queues to their successors."""
         holders = [partition for partition in self._partitions if partition.messages]
         if len(holders) > 1 or any(self._readers(one, key) for one in holders for key, _ in one.messages):
             for partition in holders:
@@ -86,11 +89,11 @@ class MessageMerge:
                     self._keep(self._before[key].areas[priority], queue, priority)
 
     def _readers(self, partition: Partition, queue: Key) -> list[Partition]:
-        """Return the other partitions that may have read from `queue`. Dropping a queue is not reading."""
+        """Return the other partitions that still have `queue`, and so may have read messages from it."""
         return [other for other in self._partitions if other is not partition and other.knows_contents(queue)]
 
     def is_dropped(self, queue: Key, stored: bytes, removal: Key) -> bool:
-        """Return whether another partition has removed this message by an operation other than `removal`."""
+        """Return True if another partition has removed this message without having applied `removal`."""
         serial, nodeid, size = HEAD.unpack(head_of(stored))
         name = self._known_as.get(queue, queue)
         ident = ident_of(stored[STORED_IDENT_AT : STORED_IDENT_AT + IDENT_SIZE], size, name)
@@ -114,14 +117,14 @@ class MessageMerge:
                     yield
 
     def _keep(self, own: Area, queue: Queue, priority: int) -> None:
-        """Keep this node's messages as they are: no other partition knows the queue's contents."""
+        """Keep this node's messages unchanged. Used when no other partition has a copy of the queue."""
         area = queue.areas[priority]
         area.messages, area.lost, area.used = own.split_by_presence()
         if self._is_donor:
             self.to_send.append(Missing(queue.key, priority, range(len(area.messages))))
 
     def _add_placeholders(self, chunks: Sequence[bytes], area: Area) -> Iterator[None]:
-        """Add placeholders for the messages of the only partition that has any."""
+        """Add placeholders for another partition's messages. Used when only that partition has messages."""
         for chunk in chunks:
             for head in cut(chunk):
                 size = HEAD.unpack(head)[2]
@@ -136,7 +139,7 @@ class MessageMerge:
     def _add_surviving(
         self, partition: Partition, key: Key, priority: int, chunks: Sequence[bytes], queue: Queue
     ) -> Iterator[None]:
-        """Append a partition's messages, except those already placed or removed by another partition."""
+        """Append a partition's messages, except duplicates and those that another partition has removed."""
         area, readers, places = queue.areas[priority], self._readers(partition, key), list[int]()
         name = self._known_as.get(key, key)
         for chunk in chunks:
@@ -169,9 +172,9 @@ class MessageMerge:
             self.to_send.append(Missing(queue.key, priority, places))
 
     def _sort(self, queue: Key, priority: int, area: Area) -> None:
-        """Restore each sender's order in an area, using the positions that its messages already occupy.
+        """Restore each sender's message order in a priority area, by swapping only that sender's messages.
 
-        This is needed because a partition lists messages whose contents it lost out of order.
+        This is needed because a snapshot lists messages with lost contents first, and so out of order.
         """
         items = list(area.messages)
         by_node: dict[int, list[tuple[int, int]]] = {}

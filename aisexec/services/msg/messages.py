@@ -85,7 +85,7 @@ class GroupInsert(NamedTuple):
 
 
 class GroupRemove(NamedTuple):
-    """Removes a queue from a group. `members_max` is part of the encoding, but receivers ignore it."""
+    """Removes a queue from a group. `members_max` is sent but ignored by receivers."""
 
     group: bytes
     queue: bytes
@@ -99,13 +99,13 @@ class GroupDelete(NamedTuple):
 
 
 class CancelReply(NamedTuple):
-    """Announces that the caller with this sender id no longer waits for a reply."""
+    """Announces that the call identified by `sender_id` has stopped waiting for a reply."""
 
     sender_id: int
 
 
 class Complete(NamedTuple):
-    """Announces that the sender has received all message contents that it lacked in this ring."""
+    """Announces that the sender has now received all message contents that it lacked in ring `ring_seq`."""
 
     ring_seq: int
 
@@ -129,7 +129,7 @@ class Send(NamedTuple):
     messages_max: int
     """The sender's setting msg.messages."""
     sender_id: int
-    """Identifies the call that waits for a reply; 0 if none does."""
+    """The id of the call that waits for a reply to this message, or 0 if no reply is expected."""
     reply_room: int
     """The longest reply that the waiting call accepts, in bytes."""
 
@@ -142,15 +142,15 @@ class Reply(NamedTuple):
 
 
 class Epoch(NamedTuple):
-    """Names a numbering of positions. Nodes in one epoch have the same messages at the same positions."""
+    """Identifies one numbering of queue positions. Nodes in the same epoch agree on every position."""
 
     ring_seq: int
     nodeid: int
-    """0 in normal operation; during synchronisation, the lowest member that came from the same ring."""
+    """0 in normal operation. During synchronisation, the lowest member of this node's previous ring."""
 
 
 class Removal(NamedTuple):
-    """Removes a queue's messages before the position that `upto` gives for each priority."""
+    """Removes messages from a queue: for each priority, those before the position given in `upto`."""
 
     queue: Key
     upto: tuple[int, ...]
@@ -160,13 +160,13 @@ class Taken(NamedTuple):
     """Removes the messages that the sender's clients have read. Nodes in another epoch ignore it."""
 
     serial: int
-    """0 if the removals are being repeated during synchronisation."""
+    """The operation's serial number, or 0 if the removals are being resent during synchronisation."""
     epoch: Epoch
     removals: Iterable[Removal]
 
 
 class Content(NamedTuple):
-    """The complete message that belongs at a position of a queue."""
+    """A complete message, with the queue, priority and position of the placeholder that it replaces."""
 
     queue: Key
     priority: int
@@ -175,7 +175,10 @@ class Content(NamedTuple):
 
 
 class Contents(NamedTuple):
-    """Carries messages to nodes that have only placeholders. Positions are numbered as in ring `ring_seq`."""
+    """Carries message contents to the nodes that have only placeholders for them.
+
+    `ring_seq` identifies the ring in which the queue positions are valid.
+    """
 
     ring_seq: int
     contents: Iterable[Content]
@@ -185,7 +188,7 @@ class Contents(NamedTuple):
 
 
 class AppliedEntry(NamedTuple):
-    """The applied operations of one incarnation of a node. `ended` is False for the current incarnation."""
+    """The operations applied from one run of a node's daemon. `ended` is False for the current run."""
 
     nodeid: int
     serials: SerialRange
@@ -200,7 +203,7 @@ class MovedEntry(NamedTuple):
 
 
 class RefusedEntry(NamedTuple):
-    """A Send that was refused. Another partition may have accepted it while the ring was breaking."""
+    """Records a refused Send. Another partition may have accepted the same Send as the ring broke."""
 
     message: Key
 
@@ -223,7 +226,7 @@ class QueueEntry(NamedTuple):
 
 
 class HeadsEntry(NamedTuple):
-    """The concatenated heads (see `items`) of consecutive messages of one priority of a queue."""
+    """Lists consecutive messages of one queue and priority, as concatenated heads (see `items`)."""
 
     queue: Key
     priority: int

@@ -1,4 +1,4 @@
-"""The replicated state machine of the message service: apply delivered operations, and answer local ones."""
+"""The replicated state machine of the message service. It applies operations and answers local clients."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Operations:
     # Control operations.
 
     def apply(self, key: Key, time: int, operation: m.Operation) -> None:
-        """Apply the control operation `key`, which was sent at the wall-clock time `time`."""
+        """Apply a control operation. `key` identifies it, and `time` is its sender's wall-clock time."""
         table, changes = self._table, self._changes
         error, purged, opened = CsError.OK, 0, None
         match operation:
@@ -97,10 +97,10 @@ class Operations:
         return error, queue
 
     def _may_become_durable(self, queue: Queue | None) -> bool:
-        """Return whether a queue, or a new one if it is None, may be opened as durable now.
+        """Return True if `queue` may be opened as durable now. `queue` is None if it does not exist yet.
 
-        A volatile queue must wait while any member lacks contents: that member has already reported its
-        journal as complete, and could not write the missing messages.
+        A non-durable queue cannot become durable while any member lacks message contents. That member has
+        already reported its journal as complete, and could not write the missing messages.
         """
         if self._persistence is None:
             return True
@@ -188,7 +188,7 @@ class Operations:
                 persistence.wait(serial, lambda lost: calls.done(serial, CsError.TIMEOUT if lost else error))
 
     def on_reply(self, nodeid: int, reply: m.Reply) -> None:
-        """Pass a reply to the call that waits for it. Even a reply that is too long ends the wait."""
+        """Pass a reply to the call that waits for it. An oversized reply fails the call with NO_SPACE."""
         head, waits = reply.head, self._calls.reply_waits
         self._table.record(nodeid, head.serial)
         awaited = self._table.awaited.pop(head.sender_id, None)
@@ -205,7 +205,10 @@ class Operations:
             self._calls.done(head.serial, error)
 
     def on_taken(self, nodeid: int, taken: m.Taken) -> None:
-        """Remove the messages that clients on `nodeid` have read, and release a response held for that."""
+        """Remove the messages that clients on `nodeid` have read.
+
+        If a local client's response was held back until this removal, send it.
+        """
         table, reading, changes = self._table, self._calls.reading, self._changes
         is_current = taken.epoch == reading.epoch
         if is_current:
@@ -221,7 +224,7 @@ class Operations:
             return
         reading.prune_taken()
         if not table.synchronised:
-            return  # another partition may read the same message; `Reading.resume` decides
+            return  # another partition may read the same message, so `Reading.resume` decides after the merge
         if reading.removes_first and changes != self._changes:
             reading.release_when_committed(taken.serial)
         else:

@@ -1,4 +1,4 @@
-"""One partition's snapshot, indexed for the questions that a merge asks about it."""
+"""One partition's snapshot of the queues, with the indexes and queries that a merge needs."""
 
 from __future__ import annotations
 
@@ -14,13 +14,16 @@ from aisexec.services.serials import Key
 
 
 def ident_of(head: bytes, size: int, queue: Key) -> bytes:
-    """Return a message's identity; each copy of a broadcast has its own. `size` includes the head's flags."""
+    """Return a message's identity. `size` is the size field of its head, including the flags.
+
+    Each copy of a broadcast message has its own identity, which includes its queue.
+    """
     ident = head[:IDENT_SIZE]
     return ident + repr(queue).encode() if size & COPY else ident
 
 
 def unions(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
-    """Join all partitions' redirections into sets, and map each queue to the oldest of its set."""
+    """Map each queue that was merged with others, in any partition, to the oldest of those queues."""
     older: dict[Key, Key] = {}
 
     def oldest(key: Key) -> Key:
@@ -36,9 +39,10 @@ def unions(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
 
 
 def resolve_durable_queues(partitions: Sequence[Partition]) -> tuple[set[Key], set[Key]]:
-    """Return the durable queues that survive and those that do not, and discard stale copies of both.
+    """Return two sets: the durable queues that survive the merge, and those that do not.
 
-    Rule: only authoritative partitions decide which durable queues exist and what they contain.
+    Only partitions with up-to-date durable state decide this. The other partitions' messages in all of these
+    queues are discarded.
     """
     kept: set[Key] = set()
     stale: set[Key] = set()
@@ -52,25 +56,25 @@ def resolve_durable_queues(partitions: Sequence[Partition]) -> tuple[set[Key], s
 
 
 class Partition:
-    """A set of nodes that had the same table before the merge, and their snapshot of it."""
+    """A set of nodes that had the same table before the merge, and a snapshot of that table."""
 
     def __init__(
         self, members: frozenset[int], entries: Iterable[m.Entry], sources: frozenset[int] = frozenset()
     ) -> None:
-        """`sources` are the nodes with the newest durable state, or empty if those are not known."""
+        """Index a snapshot. `sources` are the nodes with the newest durable state, or empty if unknown."""
         self.members = members
         self._is_source = not sources.isdisjoint(members)
         self.is_authoritative = self._is_source or not sources
-        """True if this partition's durable queues count in the merge."""
+        """True if this partition's durable queues are up to date, so that the merge uses them."""
         self.incarnations: dict[int, tuple[SerialRange, ...]] = {}
         """The partition's version vector."""
         self.current: set[int] = set()
-        """Nodes whose last range in `incarnations` belongs to their current incarnation."""
+        """The nodes whose last range in `incarnations` belongs to the current run of their daemon."""
         self.moved: dict[Key, Key] = {}
-        """Redirections from merged queues to the queue that replaced them."""
+        """Maps each queue that an earlier merge absorbed to the queue that absorbed it."""
         self._unions: Mapping[Key, Key] = {}
         self._of_union: dict[Key, Key] = {}
-        """Maps the oldest queue of a merged set to this partition's linked queue in that set."""
+        """For each set of merged queues, maps the oldest one to the one that is linked in this partition."""
         self.queues: dict[Key, m.QueueEntry] = {}
         self.messages: defaultdict[tuple[Key, int], list[bytes]] = defaultdict(list)
         """Chunks of message heads, by queue and priority."""
@@ -81,11 +85,11 @@ class Partition:
         self.unlinked: set[Key] = set()
         self.refused: dict[Key, None] = {}
         self.discarded: set[Key] = set()
-        """Durable queues whose contents in this partition do not count."""
+        """The durable queues that are outdated in this partition. The merge ignores their messages here."""
         self.discarded_messages: list[Key] = []
-        """The youngest messages of those queues, except broadcasts. Their senders may await a result."""
+        """The latest non-broadcast messages in the `discarded` queues. Senders may await their results."""
         self.listed: dict[bytes, bool] = {}
-        """Maps the identity of each queued message to whether the partition has its content."""
+        """For each queued message, by identity: True if this partition has the message's content."""
         for entry in entries:
             self._add(entry)
 
@@ -113,7 +117,7 @@ class Partition:
                 self.awaited[sender_id] = AwaitedReply(nodeid, room)
 
     def follow(self, known_as: Mapping[Key, Key]) -> None:
-        """Let each linked queue stand for its whole merged set. `known_as` is the result of `unions`."""
+        """Record which queues have been merged with each other. `known_as` is the result of `unions`."""
         self._unions = known_as
         self._of_union = {known_as.get(key, key): key for key, entry in self.queues.items() if entry.linked}
 
@@ -121,7 +125,7 @@ class Partition:
         return self._of_union.get(self._unions.get(queue, queue))
 
     def index_messages(self, known_as: Mapping[Key, Key]) -> Iterator[None]:
-        """Fill `listed`, one chunk of heads in each step. `known_as` is the result of `unions`."""
+        """Build the `listed` index, yielding after each chunk. `known_as` is the result of `unions`."""
         for (key, _), chunks in self.messages.items():
             queue = known_as.get(key, key)
             for chunk in chunks:
@@ -131,7 +135,7 @@ class Partition:
                 yield
 
     def discard_queues(self, queues: Iterable[Key]) -> None:
-        """Drop this partition's messages in these queues. Its openers of the queues still count."""
+        """Drop this partition's messages in these queues. The queues stay open for their clients."""
         self.discarded.update(queues)
         for place in [place for place in self.messages if place[0] in self.discarded]:
             heads = map(HEAD.unpack, cut(self.messages.pop(place)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
@@ -142,23 +146,28 @@ class Partition:
         return any(first <= serial <= last for first, last in self.incarnations.get(nodeid, ()))
 
     def has_dropped(self, queue: Key) -> bool:
-        """Return whether this partition has deleted a queue, rather than merged it or never known it."""
+        """Return True if this partition has deleted the queue.
+
+        Return False if it still has the queue, has merged it into another, or has never seen it.
+        """
         is_merged = queue in self.moved and self._in_place_of(queue) is not None
         return queue not in self.queues and self.has_applied(*queue) and not is_merged
 
     def has_removed(self, nodeid: int, serial: int, ident: bytes) -> bool:
-        """Return whether this partition has applied a Send and does not have its message.
+        """Return True if this partition has applied a Send and no longer has its message.
 
-        A refusal counts only in the sender's own partition, because the sender got that partition's result.
+        A refused message counts as removed only in the sender's partition, whose result is the one that the
+        sender got.
         """
         refused = Key(nodeid, serial) in self.refused and nodeid not in self.members
         return self.has_applied(nodeid, serial) and ident not in self.listed and not refused
 
     def has_read_from_disk(self, other: Partition, queue: Key, message: Key, ident: bytes) -> bool:
-        """Return whether this partition has removed a message that `other` loaded from its journal.
+        """Return True if this partition has read a message that `other` has reloaded from its journal.
 
-        Version vectors do not survive a restart. But if both partitions are sources of durable state, both
-        had the same journal, so a loaded message that is missing here has been read here.
+        Version vectors cannot show this, because they do not survive a restart. But two partitions that both
+        have the newest durable state started from the same journal. So if only `other` has the message, it
+        was read here.
         """
         both = self._is_source and other._is_source and self._is_durable(queue) and other._is_durable(queue)
         return both and ident not in self.listed and not other.has_applied(*message)
@@ -167,7 +176,7 @@ class Partition:
         return queue in self.queues and self.queues[queue].durable
 
     def knows_contents(self, queue: Key) -> bool:
-        """Return whether this partition has a valid copy of a queue, or of one that it was merged with."""
+        """Return True if this partition has an up-to-date copy of the queue, or of a queue merged with it."""
         known: Key | None = self.moved.get(queue, queue)
         if known not in self.queues:
             known = self._in_place_of(queue)

@@ -31,7 +31,7 @@ from aisexec_ipc.layout import Buffer
 IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
 
 Answer = Callable[[bool], None]
-"""Answers a client. The argument is True if the change was lost or its fate is unknown."""
+"""A callback that answers a client. Its argument is True if the change was, or may have been, lost."""
 
 
 class Waiting(NamedTuple):
@@ -44,7 +44,7 @@ class Waiting(NamedTuple):
 
 
 class WrittenArea:
-    """The messages of one priority of a queue, as the journal has them."""
+    """The messages of one queue and priority, as last written to the journal."""
 
     __slots__ = ("first", "items", "place")
 
@@ -58,26 +58,26 @@ class WrittenArea:
 
 @dataclass(slots=True)
 class WrittenQueue:
-    """A queue as the journal has it: its attributes and its messages."""
+    """A queue's attributes and messages, as last written to the journal."""
 
     head: bytes
     areas: list[WrittenArea]
 
 
 class Persistence(BasePersistence):
-    """Keeps the journal equal to the durable queues. Implements the durable service's `Owner`."""
+    """Writes changes of durable queues to the journal. Implements the durable service's `Owner`."""
 
     prefix: ClassVar[bytes] = PREFIX
     setting: ClassVar[str] = "msg.durable"
 
     def __init__(self, context: Context, table: Table, service: Durable, serve: Callable[[], None]) -> None:
-        """`serve` resumes waiting readers when durable state becomes writable."""
+        """Join the durable service. `serve` is called to resume readers when durable state is writable."""
         super().__init__(context, service)
         self._table = table
         self._serve = serve
         self._written: dict[Key, WrittenQueue] = {}
         self._compared: set[Key] = set()
-        """Queues whose positions still match the journal's, so that they can be written incrementally."""
+        """The queues compared with the journal since the last ring change. They are written incrementally."""
         self._waiting: deque[Waiting] = deque()
         self.changes = 0
         """Counts the changes to durable queues that this node has applied."""
@@ -90,7 +90,10 @@ class Persistence(BasePersistence):
         return queue is not None and queue.durable and not self._service.is_writable
 
     def may_change(self) -> bool:
-        """Return whether local clients may change durable queues now. If not writable, ask for a view."""
+        """Return True if local clients may change durable queues now.
+
+        If durable state is not writable, also ask the durable service to activate it.
+        """
         if self._service.is_writable:
             return self._service.accepts_changes
         self._service.want()
@@ -98,7 +101,7 @@ class Persistence(BasePersistence):
 
     @property
     def sources(self) -> frozenset[int]:
-        """The nodes whose durable queues win a merge. If the set is empty, all partitions count."""
+        """The nodes whose durable queues win a merge. If it is empty, the queues of all nodes are merged."""
         return self._service.sources
 
     # Changes, applied in the total order.
@@ -122,21 +125,22 @@ class Persistence(BasePersistence):
             self._waiting.append(Waiting(position, serial, answer))
 
     def stop(self) -> None:
-        """Mark uncommitted changes as undecided, because the membership is changing."""
+        """Handle a ring change: the outcome of uncommitted changes is now unknown until the merge."""
         self._waiting = deque(entry._replace(position=UNDECIDED) for entry in self._waiting)
         self._compared.clear()
 
     def fail_discarded(self, applied: Callable[[int, int], bool]) -> None:
-        """Fail the waiting answers whose changes a merge has discarded.
+        """Fail the waiting operations whose changes a merge has discarded.
 
-        `applied` returns whether an authoritative partition has applied an operation.
+        `applied` returns True if a partition with up-to-date durable state has applied an operation.
         """
         waiting, self._waiting = self._waiting, deque()
         for entry in waiting:
             if applied(self._context.nodeid, entry.serial):
                 self._waiting.append(entry)
             else:
-                entry.answer(True)  # unknown: they may have applied it and then lost power
+                # the outcome is unknown: the other nodes may have applied the change and then lost power
+                entry.answer(True)
 
     # The durable service's Owner interface.
 
@@ -183,12 +187,14 @@ class Persistence(BasePersistence):
         """Do nothing: changes to queues are journalled at once, not in batches."""
 
     def pause_retention(self, since: float) -> None:
-        """Extend retention times by the period, starting at `since`, in which the queues were unavailable."""
+        """Extend the retention timers by the time for which the queues were unavailable, from `since`."""
         for queue in self._durable():
             queue.closed_at += self._context.now - max(since, queue.closed_at)
 
     def on_resumed(self) -> None:
-        """Give undecided changes a journal position and resume readers: durable state is writable again."""
+        """Resume after durable state is writable again: assign positions to waiting changes, and serve
+        readers.
+        """
         position = self._service.position
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry
@@ -236,7 +242,7 @@ class Persistence(BasePersistence):
             self._write_area(queue.key, priority, area, written.areas[priority])
 
     def _write_area(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> None:
-        """Journal an area incrementally: delete messages from the front and append new ones."""
+        """Write a priority area's changes to the journal: delete read messages and append new ones."""
         journal = self._service.journal
         assert journal is not None
         while written.items and written.place < area.first:
@@ -252,7 +258,7 @@ class Persistence(BasePersistence):
             journal.put(message_key(queue, priority, number), area.messages[index])
 
     def _compare(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> WrittenArea:
-        """Journal an area after a merge, which may have added or removed messages at any position."""
+        """Write a priority area to the journal after a merge, which may have changed it at any position."""
         journal = self._service.journal
         assert journal is not None
         first, old, new = written.first, written.items, area.messages

@@ -32,7 +32,7 @@ class Queries:
     """Builds and sends the responses to status, list and browse requests."""
 
     def __init__(self, context: Context, table: Table, waiting: Callable[[Queue], int]) -> None:
-        """`waiting` returns how many local calls wait for a message from a queue."""
+        """Create the handlers. `waiting` returns how many local calls are waiting to read from a queue."""
         self._context = context
         self._table = table
         self._waiting = waiting
@@ -100,7 +100,7 @@ class Queries:
 
 
 def oldest(queue: Queue) -> int:
-    """Return the send time of a queue's oldest message, or 0 if it is empty or the content is missing."""
+    """Return the send time of a queue's oldest message, or 0 if there is none or its content is missing."""
     firsts = [content_of(area.messages[0]) for area in queue.areas if area.messages]
     return min((MSG_STORED.unpack(stored).sent for stored in firsts if stored), default=0)
 
@@ -110,7 +110,7 @@ def _close_time(queue: Queue) -> int:
 
 
 def _browsed(item: bytes, limit: int) -> bytes:
-    """Encode a message for BROWSE with at most `limit` bytes of data. A placeholder appears as zeros."""
+    """Encode a message for BROWSE with at most `limit` bytes of data. Missing contents appear as zeros."""
     stored = content_of(item) or bytes(MSG_STORED.size)
     head = MSG_STORED.unpack(stored)
     data_at = MSG_STORED.size + head.message.sender_size

@@ -22,13 +22,15 @@ class Area:
         self.used = 0
         self.messages: deque[bytes] = deque()
         self.first = 0
-        """Position of the first message. Positions are equal on all nodes, and only grow between merges."""
+        """The position of the first message. It is the same on all nodes, and only a merge can reset it."""
         self.reached = size
         """High-water mark: the queue is nearly full when this many bytes are used."""
         self.available = 0
         """Low-water mark: the queue has room again when no area uses more than this."""
         self.lost: list[bytes] = []
-        """Heads of messages whose contents only absent nodes have. They are neither read nor counted."""
+        """The heads of messages whose contents are only on absent nodes. They cannot be read and use no
+        space.
+        """
 
     @property
     def end(self) -> int:
@@ -44,7 +46,11 @@ class Area:
         return taken
 
     def split_by_presence(self) -> tuple[deque[bytes], list[bytes], int]:
-        """Return the complete messages, the heads of all others, and the data size of the complete ones."""
+        """Separate complete messages from placeholders.
+
+        Return the complete messages, the heads of the placeholders and lost messages, and the complete ones'
+        data size.
+        """
         if all(map(content_of, self.messages)):
             return self.messages, self.lost, self.used
         here = deque(item for item in self.messages if content_of(item))
@@ -66,7 +72,7 @@ class Opener(NamedTuple):
 
 
 class Queue:
-    """A queue. Its key is that of the operation that created it; its name is valid until it is unlinked."""
+    """A message queue. `key` is the key of the operation that created it."""
 
     __slots__ = (
         "areas",
@@ -97,7 +103,7 @@ class Queue:
         self.closed_at = 0.0
         """The time of closing in seconds on this node's monotonic clock."""
         self.changed = key
-        """The last operation that opened the queue or added a message."""
+        """The key of the last operation that opened the queue or added a message to it."""
         self.durable = False
         """True if the queue is journalled and survives a power cut."""
         self.groups: set[bytes] = set()
@@ -137,7 +143,7 @@ class Queue:
             area.reached, area.available = reached, available
 
     def update_reached(self) -> bool:
-        """Compare the areas with their thresholds, and return whether `reached` has changed."""
+        """Update `reached` (nearly full) from the thresholds, and return True if its value has changed."""
         reached = self.reached
         if reached:
             self.reached = any(area.used > area.available for area in self.areas)

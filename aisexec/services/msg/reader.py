@@ -12,11 +12,11 @@ from aisexec.services.tickets import BlockedCall
 from aisexec_ipc.layouts.msg import MsgRequest
 
 REMOVAL_BATCH: Final = 1024
-"""A reader's removals are multicast at once when more than this many of one priority are outstanding."""
+"""Removals are multicast without delay once a reader has more than this many pending in one priority."""
 
 
 def request_with(ticket: int) -> int:
-    """Return the request that a call is blocked in: WAIT if it has a ticket, otherwise GET."""
+    """Return the id of the request that a reading call is blocked in: WAIT if it has a ticket, else GET."""
     return MsgRequest.WAIT if ticket else MsgRequest.GET
 
 
@@ -38,13 +38,13 @@ class Reader:
         self.queue = queue
         self.conn = conn
         self.notice = notice
-        """The notification to send the client for each new message; empty if it wants none."""
+        """The notification to send the client for each new message, or b"" if the client wants none."""
         self.announced = 0
-        """The number of notifications that the client has not yet followed with a read."""
+        """The number of notifications sent for messages that the client has not read yet."""
         self.next = [area.first for area in queue.areas]
         """For each priority, the position of the next message to read."""
         self.reported = tuple(self.next)
-        """The value of `next` in the last Taken message that was submitted."""
+        """The read positions (`next`) as of the last Taken message that this node sent."""
         self.waiting: dict[int, Get] = {}
         """The waiting calls by ticket, oldest first."""
 
@@ -70,12 +70,12 @@ class Reader:
 
     @property
     def is_ahead(self) -> bool:
-        """True if the reader has taken messages whose removal has not been delivered yet."""
+        """True if the client has read messages that have not yet been removed from the replicated queue."""
         return any(area.first < place for place, area in zip(self.next, self.queue.areas, strict=True))
 
     @property
     def is_far_ahead(self) -> bool:
-        """True if so many removals are outstanding that senders could find the queue full."""
+        """True if so many read messages still await removal that senders could find the queue full."""
         for area, place in zip(self.queue.areas, self.next, strict=True):
             taken = place - area.first
             if taken > 0 and (2 * area.used > area.size or taken > REMOVAL_BATCH):
@@ -84,7 +84,7 @@ class Reader:
 
 
 class HeldResponse(NamedTuple):
-    """A response that is held back until its message's removal is delivered (`removal: first`)."""
+    """A message that is not given to its reader until its removal is delivered (`removal: first`)."""
 
     reader: Reader
     priority: int
@@ -100,7 +100,7 @@ class HeldResponse(NamedTuple):
     read_elsewhere: bool = False
     """True if a client in another partition has read the message."""
     removed_earlier: bool = False
-    """True if the message was removed before the last synchronisation, which invalidated `place`."""
+    """True if the message was removed before the last synchronisation, so that `place` is no longer valid."""
 
     @property
     def request(self) -> int:

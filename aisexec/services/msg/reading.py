@@ -36,7 +36,10 @@ from aisexec_ipc.layouts.msg import (
 )
 
 REMOVAL_DELAY: Final = 0.005
-"""Seconds for which removals are batched. If this node fails meanwhile, the messages are delivered again."""
+"""Seconds for which removals are batched.
+
+If this node fails within that time, the messages stay in the queue and are read a second time.
+"""
 
 SECOND = 10**9
 
@@ -65,7 +68,7 @@ class Reading:
         tickets: Tickets[BlockedCall],
         opened: Callable[[int], Queue | None],
     ) -> None:
-        """`opened` returns the queue that the local Open operation with a given serial number opened."""
+        """Create the readers. `opened` returns the queue for the serial number of a local Open operation."""
         self._context = context
         self._opened = opened
         self._outbox = outbox
@@ -74,9 +77,9 @@ class Reading:
         """Generates ticket numbers."""
         self._readers: dict[int, Reader] = {}
         self._taken: dict[Key, Reader] = {}
-        """Readers whose removals have not been delivered yet, by queue."""
+        """The readers that have read messages whose removal is not delivered yet, by queue."""
         self._held: dict[int, HeldResponse] = {}
-        """Held responses, by the serial number of the Taken message that each waits for."""
+        """The responses that wait for a removal, by the serial number of the removal's Taken message."""
         self._timeouts = Deadlines[int](context, self._on_timeout)
         self._alarm: Alarm | None = None
         self.epoch = Epoch(0, 0)
@@ -92,7 +95,7 @@ class Reading:
         return len(self._readers)
 
     def get(self, serial: int) -> Reader | None:
-        """Return the reader for an Open operation's serial number, or None if it was closed or lost."""
+        """Return the reader for an Open operation's serial number, or None if the queue is no longer open."""
         return self._readers.get(serial)
 
     @property
@@ -108,7 +111,10 @@ class Reading:
         return self._readers.get(opener.key.serial)
 
     def begin(self, serial: int, conn: Connection, notice: bytes) -> None:
-        """Create the reader of a newly opened queue. Its client gets `notice`, if any, for each message."""
+        """Create the reader of a newly opened queue.
+
+        If `notice` is not empty, it is sent to the client for each message in the queue.
+        """
         queue = self._opened(serial)  # a merge may have closed it while the open was being committed
         if queue is None:
             return
@@ -116,7 +122,7 @@ class Reading:
         self._announce(reader)
 
     def _announce(self, reader: Reader) -> None:
-        """Send a notification for each unread message that has no outstanding notification."""
+        """Notify a reader's client of each unread message that it has not been notified of yet."""
         for _ in range(reader.unread - reader.announced if reader.notice else 0):
             reader.announced += 1
             self._context.event(reader.conn.client.id, reader.notice)
@@ -133,7 +139,7 @@ class Reading:
             self.serve(reader)
 
     def end(self, serial: int) -> None:
-        """Remove a reader. Its removals are multicast now, so that they are delivered before the Close."""
+        """Remove a reader. Its pending removals are multicast now, so that they precede the queue's Close."""
         reader = self._readers.pop(serial, None)
         if reader is not None:
             self.interrupt(reader)
@@ -155,9 +161,9 @@ class Reading:
     # Receiving calls.
 
     def take(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> bool:
-        """Answer a client with the next message, or return False if there is none.
+        """Answer a client with the next message and return True, or return False if there is no message.
 
-        `until` and `ticket` are the call's deadline and ticket, as in `HeldResponse`.
+        `until` is the call's deadline. `ticket` is its ticket if it has already waited, and otherwise 0.
         """
         request = request_with(ticket)
         priority, stored = self._next(reader)
@@ -179,7 +185,7 @@ class Reading:
         return True
 
     def take_many(self, reader: Reader, client: int, limit: int) -> None:
-        """Answer a client with up to `limit` messages; with none if `removal: first` is set."""
+        """Answer a client with up to `limit` messages. If `removal: first` is set, the answer is empty."""
         answers: list[bytes] = []
         size = 0
         while len(answers) < min(limit, MSG_MANY_MAX) and not self.removes_first:
@@ -215,7 +221,7 @@ class Reading:
             self._alarm = self._context.call_later(REMOVAL_DELAY, self._on_removal_timer)
 
     def wait(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> None:
-        """Make a call wait for the next message. A call without a ticket is answered with a new one."""
+        """Make a call wait for the next message. If it has no ticket yet, send its client a new ticket."""
         call, asks = Get(reader.conn.client, reader=reader, room=room, until=until), bool(ticket)
         ticket = ticket or next(self._numbers)
         reader.waiting[ticket] = call
@@ -227,7 +233,11 @@ class Reading:
             self._context.respond(client, received(MsgRequest.GET, CsError.OK, ticket=ticket))
 
     def end_held(self, is_meant: Callable[[HeldResponse], bool]) -> None:
-        """Mark matching held responses as interrupted: if their message is lost, they do not wait again."""
+        """Mark the held responses that match `is_meant` as interrupted.
+
+        If such a response loses its message in a merge, its call fails with INTERRUPT instead of waiting for
+        another.
+        """
         for serial, held in self._held.items():
             if is_meant(held):
                 self._held[serial] = held._replace(interrupted=True)
@@ -260,7 +270,7 @@ class Reading:
         self.send_removals()
 
     def send_removals(self) -> int:
-        """Multicast the new removals, and return the serial number of the Taken message."""
+        """Multicast the removal of newly read messages, and return the Taken message's serial number."""
         serial = self._outbox.next_serial()
         news = [reader for reader in self._taken.values() if reader.reported != tuple(reader.next)]
         if news:
@@ -269,9 +279,10 @@ class Reading:
         return serial
 
     def flush_removals(self) -> bool:
-        """Multicast all outstanding removals again during synchronisation; return False if there is no room.
+        """Multicast all pending removals again during synchronisation. Return False if the send queue is
+        full.
 
-        Taken messages from the old ring that are still undelivered will be ignored.
+        They must be resent because undelivered Taken messages from the old ring will be ignored.
         """
         self.prune_taken()
         return not self._taken or self._context.multicast([self._pack(0, list(self._taken.values()))])
@@ -288,34 +299,34 @@ class Reading:
             self._taken = {key: reader for key, reader in self._taken.items() if reader.is_ahead}
 
     def release_held(self, serial: int) -> None:
-        """Send the response, if any, that was held for the Taken message with this serial number."""
+        """Send the response that was waiting for the Taken message `serial`, if there is one."""
         self.prune_taken()
         held = self._held.pop(serial, None)
         if held is not None:
             self._context.respond(held.client, received(held.request, CsError.OK, stored=held.stored))
 
     def release_when_committed(self, serial: int) -> None:
-        """Send the response held for this Taken message once its removal is committed to disk."""
+        """Send the response that waits for the Taken message `serial`, once the removal is on disk."""
         if self.persistence is None:
             self.release_held(serial)
         else:
             self.persistence.wait(serial, lambda lost: None if lost else self.release_held(serial))
 
     def put_back(self) -> None:
-        """Rewind the readers to held messages that are still queued, because the membership has changed."""
+        """At a membership change, rewind the readers so that held but unremoved messages are read again."""
         for held in self._held.values():
             if not held.is_removed:
                 held.reader.next[held.priority] = min(held.place, held.reader.next[held.priority])
 
     def mark_read_elsewhere(self, was_read: Callable[[Key, bytes, Key], bool]) -> None:
-        """Mark held messages that another partition has read. `was_read` is `Merger.was_read`."""
+        """Mark the held responses whose message was also read in another partition, as `was_read` reports."""
         for serial, held in self._held.items():
             removal = Key(self._context.nodeid, serial)
             if held.is_removed and was_read(held.reader.queue.key, held.stored, removal):
                 self._held[serial] = held._replace(read_elsewhere=True)
 
     def _take_again(self, held: HeldResponse) -> None:
-        """Retry a held call whose removal did not take effect."""
+        """Repeat a client's read, because the removal of the message chosen for it did not take effect."""
         queue = held.reader.queue
         if self.of(queue) is not held.reader or held.interrupted:
             self._context.respond(held.client, received(held.request, CsError.INTERRUPT))
@@ -332,7 +343,7 @@ class Reading:
         self.serve_all()
 
     def resume(self) -> None:
-        """Resume reading after a synchronisation, which has delivered all earlier removals."""
+        """Resume reading after a synchronisation. All earlier removals have been delivered by then."""
         self.paused = False
         self._taken = {}
         again = [one for one in self._held.values() if not one.is_removed]
@@ -355,7 +366,7 @@ class Reading:
         self.serve_all()
 
     def serve_all(self, *, is_complete: bool = True) -> None:
-        """Serve all waiting calls. Notifications are sent only if `is_complete`: no content is missing."""
+        """Serve all waiting calls. Also send notifications if no content is missing (`is_complete`)."""
         for reader in self._readers.values():
             if reader.waiting:
                 self.serve(reader)

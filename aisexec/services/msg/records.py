@@ -21,7 +21,7 @@ _MESSAGE = struct.Struct("<QIBQ")
 
 
 class MessageKey(NamedTuple):
-    """The decoded key of a message record. The numbers within a priority are consecutive."""
+    """The decoded journal key of a message. Within a queue and priority, `number` counts up without gaps."""
 
     queue: Key
     priority: int
@@ -37,7 +37,7 @@ def message_key(queue: Key, priority: int, number: int) -> bytes:
 
 
 def parse_key(key: bytes) -> Key | MessageKey:
-    """Decode a journal key: a queue's key for an attribute record, a MessageKey for a message."""
+    """Decode a journal key. Return a MessageKey for a message, or the queue's Key for its attributes."""
     if len(key) == len(PREFIX) + _HEAD.size:
         serial, nodeid = _HEAD.unpack_from(key, len(PREFIX))
         return Key(nodeid, serial)

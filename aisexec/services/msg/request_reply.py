@@ -45,7 +45,10 @@ class ReplyWaits:
     def end(
         self, sender_id: int, error: CsError, stored: bytes = b"", message: MsgMessage = NOTHING
     ) -> None:
-        """Finish a call with the reply `stored` or an error. `message` describes a reply that is too long."""
+        """Finish a waiting call with the reply `stored`, or with an error.
+
+        If the reply was too long for the caller's buffer, `message` describes it.
+        """
         call = self._tickets.get(sender_id)
         if isinstance(call, ReplyWait):
             self._timeouts.cancel(sender_id)
@@ -54,6 +57,8 @@ class ReplyWaits:
             )
 
     def cancel(self, sender_id: int) -> None:
-        """Multicast that the caller has stopped waiting. A reply that is delivered first still counts."""
+        """Multicast that a caller has stopped waiting. A reply delivered before this message is still
+        accepted.
+        """
         serial = self._outbox.next_serial()
         self._outbox.submit([pack_operation(serial, self._context.wall_time, CancelReply(sender_id))])

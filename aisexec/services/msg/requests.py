@@ -101,7 +101,11 @@ class Pending(NamedTuple):
     conn: Connection
     request: int
     number: int = 0
-    """The queue handle (open), the invocation (asynchronous send) or the sender id (send and receive)."""
+    """A value that depends on the request.
+
+    It is the queue handle for an open, the invocation for an asynchronous send or reply, and the sender id
+    for saMsgMessageSendReceive.
+    """
     silent: bool = False
     """True if the client did not ask for a delivery notification."""
 
@@ -115,7 +119,7 @@ class Requests:
         self._outbox = outbox
         self.limits = limits
         self.persistence: Persistence | None = None
-        """None on a node without the durable service."""
+        """The persistence layer, or None on a node without the durable service."""
         self.safe = False
         """True with `guarantee: safe`: a send is acknowledged only when all members have the message."""
         self.connections: dict[int, Connection] = {}
@@ -128,8 +132,10 @@ class Requests:
         self._queries = Queries(context, table, self._waiting_for)
         self._pending: dict[int, Pending] = {}
         self._delayed: list[tuple[Pending, CsError, int]] = []
-        """Results that wait until all members have all messages: safe sends that were delivered during a
-        membership change, and operations that were in flight when quorum was lost.
+        """Results that are withheld from clients until all members have all messages.
+
+        They belong to safe sends delivered during a membership change, and to operations in flight when
+        quorum was lost.
         """
         self.sent = 0
         self.full = 0
@@ -214,7 +220,7 @@ class Requests:
         self._context.respond(conn.client.id, MSG_NUMBER_RESPONSE.pack(answer))
 
     def _deferring(self, handler: Handler) -> Handler:
-        """Wrap a locally answered request so that it waits for the client's asynchronous calls."""
+        """Wrap a handler so that its requests wait until the client's asynchronous calls have finished."""
 
         def handle(conn: Connection, message: bytes) -> None:
             if conn.in_flight:
@@ -235,7 +241,9 @@ class Requests:
         return serial
 
     def done(self, serial: int, error: CsError, number: int = 0) -> None:
-        """Report the result of a local operation to its client, or delay it: see `_delayed`."""
+        """Report a local operation's result to its client. It is delayed if other members may lack the
+        change.
+        """
         pending = self._pending.pop(serial, None)
         if pending is None:
             return
@@ -268,7 +276,7 @@ class Requests:
             self._answer(conn, request, error)
 
     def _finish_async(self, pending: Pending) -> None:
-        """Count an asynchronous call as finished, and run the requests that were deferred behind it."""
+        """Count an asynchronous call as finished. After the last one, run the client's deferred requests."""
         conn = pending.conn
         if pending.request in _ASYNC:
             conn.in_flight -= 1
@@ -342,7 +350,10 @@ class Requests:
         return CsError.TRY_AGAIN if self._outbox.full else CsError.OK
 
     def opened(self, serial: int, error: CsError, queue: Queue | None) -> None:
-        """Finish a local open. If the client has since closed the queue or left, a Close is in flight."""
+        """Report the result of a local open, and create the queue's reader.
+
+        If the client has closed the queue or disconnected in the meantime, a Close is already in flight.
+        """
         pending = self._pending.pop(serial, None)
         if pending is None or pending.conn.client.id not in self.connections:
             return
@@ -447,7 +458,7 @@ class Requests:
         _, _, size, sender_size, priority = about
         tail = message[MSG_SEND_REQUEST.size :]
         if sender_size + size != len(tail):
-            raise BadMessageError(f"message of {size} bytes in a request of {len(message)}")
+            raise BadMessageError(f"message size {size} does not match a request of {len(message)} bytes")
         destination = name[:length]
         error = self._check_send(flags, priority, size, destination if length <= NAME_MAX else b"")
         if error is CsError.OK and request == MsgRequest.SEND_RECEIVE:
@@ -506,7 +517,11 @@ class Requests:
         return CsError.TRY_AGAIN if self._outbox.full else CsError.OK
 
     def _check_silent_send(self, conn: Connection, destination: bytes, priority: int, size: int) -> CsError:
-        """Return the error that a send is certain to meet, for a client that wants no notification."""
+        """Return the error that a send will certainly get, or OK.
+
+        This is checked in advance for asynchronous sends without a delivery notification, which report no
+        later error.
+        """
         if self._may_merge:
             return CsError.OK
         error = self._table.certain_error(destination, priority, size)
@@ -516,7 +531,7 @@ class Requests:
 
     @property
     def _may_merge(self) -> bool:
-        """True during a membership change or a wait for quorum, when a merge may add queues."""
+        """True while a merge may still add queues: during a membership change or while waiting for quorum."""
         return not self._table.synchronised or self._outbox.closed
 
     def _check_request(self, conn: Connection, destination: bytes) -> CsError:
@@ -530,7 +545,7 @@ class Requests:
         about = request.message
         tail = message[MSG_REPLY_REQUEST.size :]
         if about.sender_size + about.data_size != len(tail):
-            raise BadMessageError(f"reply of {about.data_size} bytes in a request of {len(message)}")
+            raise BadMessageError(f"reply size {about.data_size} does not match the request's length")
         error = CsError.OK
         if request.flags & ~int(MsgAckFlag.DELIVERED):
             error = CsError.BAD_FLAGS

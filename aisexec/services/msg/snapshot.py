@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.sa import TIME_END
 
 
 def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
-    """Yield the entries that describe a table. `now` is on the clock of `Queue.closed_at`."""
+    """Yield the snapshot entries that describe a table. `now` is the monotonic time."""
     for nodeid, ranges in table.incarnations.items():
         for serials in ranges:
             yield m.AppliedEntry(nodeid, serials, ended=serials != table.applied.get(nodeid))
@@ -42,7 +42,7 @@ def is_complete(received: Sequence[m.Entry]) -> bool:
 
 
 def stored_entry(queue: Queue) -> m.QueueEntry:
-    """Describe a queue for the journal, leaving out everything that changes as it is used."""
+    """Return a queue's entry for the journal, without the fields that change while the queue is in use."""
     attributes = MsgAttributes(tuple(area.size for area in queue.areas), queue.retention, queue.flags)
     return m.QueueEntry(
         queue.key, queue.name, attributes, queue.thresholds, queue.key, queue.linked, queue.durable

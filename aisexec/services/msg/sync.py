@@ -20,21 +20,24 @@ from aisexec.services.msg.table import Table
 from aisexec_ipc.layouts.sa import TIME_END
 
 STEPS_PER_VISIT: Final = 4
-"""The number of merge steps between two visits of the token. A step handles up to MSG_HEADS_MAX messages."""
+"""The number of merge steps per token visit. A step handles up to MSG_HEADS_MAX messages."""
 
 
 class Phase(Enum):
     """The progress of a synchronisation. The phases follow each other in this order."""
 
     FLUSHING = auto()
-    """Multicasting the removals that local readers still have outstanding."""
+    """This node is resending the pending removals of messages that its clients have read."""
     EXCHANGING = auto()
-    """Exchanging origins, and snapshots if the origins differ. If they do not, this phase is the last."""
+    """The members compare where their tables come from, and exchange snapshots only if that differs.
+
+    If all tables have the same origin, this is the last phase.
+    """
     MERGING = auto()
 
 
 class Sync:
-    """One synchronisation. A further membership change abandons it without having changed the table."""
+    """One synchronisation of the message service. It is abandoned if the membership changes again."""
 
     def __init__(
         self,
@@ -45,7 +48,7 @@ class Sync:
         ring_seq: int,
         origin: Origin,
     ) -> None:
-        """`origin` is equal on exactly those members that have the same table as this node."""
+        """Begin the exchange. Two members have the same `origin` if and only if they have the same table."""
         self._context = context
         self._table = table
         self._reading = reading
@@ -60,7 +63,7 @@ class Sync:
             codec.unpack_entries,
         )
         self._malformed: set[int] = set()
-        """Nodes that sent a malformed part. The merge uses the rest of their snapshot and does not wait."""
+        """The nodes that sent a malformed STATE message. The merge uses what has arrived from them."""
         self._merger: Merger | None = None
         self._steps: Iterator[None] = iter(())
 

@@ -49,7 +49,10 @@ def age(key: Key) -> tuple[int, int]:
 
 
 def followed(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
-    """Resolve chains of redirections to their final queue. A redirection always leads to an older one."""
+    """Map each redirected queue to the queue at the end of its chain of redirections.
+
+    There are no cycles, because a redirection always leads to an older queue.
+    """
     found: dict[Key, Key] = {}
     for key, other in sorted(moved, key=lambda pair: age(pair[0])):
         found[key] = found.get(other, other)
@@ -72,22 +75,23 @@ class Table:
         self.messages = 0
         self.bytes = 0
         self.applied: dict[int, SerialRange] = {}
-        """For each node, the applied operations of its current incarnation."""
+        """For each node, the operations applied from the current run of its daemon."""
         self.applied_before: Incarnations = {}
-        """For each node, the applied operations of its earlier incarnations."""
+        """For each node, the operations applied from earlier runs of its daemon."""
         self.absent = 0
         """The number of placeholders: queued messages whose contents have not arrived yet."""
         self.unlinked: dict[Key, None] = {}
-        """Tombstones of unlinked queues, in order of the queues' creation. Only the last ones are kept."""
+        """The tombstones of unlinked queues, sorted by the queues' creation. The oldest ones are dropped."""
         self.moved: dict[Key, Key] = {}
-        """Redirections from merged queues to the existing queue of the same name, oldest first."""
+        """Maps each queue that a merge has absorbed to the queue of the same name that absorbed it."""
         self.synchronised = True
         """False from a transitional configuration until synchronisation ends.
 
-        Members may then deliver different messages, so no message is refused for lack of room.
+        While it is False, a full queue accepts further messages, because members may disagree on how full it
+        is.
         """
         self.refused: deque[Key] = deque(maxlen=MSG_REFUSED_MAX)
-        """The latest messages that were refused and that no partition is known to hold."""
+        """The keys of the most recently refused messages that no partition is known to have accepted."""
         self.tracked: set[bytes] = set()
         """Names of the groups that local clients track."""
         self.changes: list[Change] = []
@@ -163,13 +167,13 @@ class Table:
             self.drop(queue)
 
     def remember_unlinked(self, keys: Iterable[Key]) -> None:
-        """Add tombstones for unlinked queues. Every node keeps the same ones: those of the youngest."""
+        """Add tombstones for unlinked queues. At the limit, those of the oldest queues are dropped."""
         self.unlinked.update(dict.fromkeys(keys))
         latest = sorted(self.unlinked, key=age)[-MSG_UNLINKED_MAX:]
         self.unlinked = dict.fromkeys(latest)
 
     def remember_moved(self, moved: Iterable[tuple[Key, Key]]) -> None:
-        """Replace the redirections, keeping the youngest of those that lead to an existing queue."""
+        """Replace the redirections of merged queues. Keep only the newest that lead to an existing queue."""
         known = followed(moved)
         there = [key for key, other in known.items() if other in self.queues and key not in self.queues]
         self.moved = {key: known[key] for key in sorted(there, key=age)[-MSG_MOVED_MAX:]}
@@ -226,11 +230,14 @@ class Table:
         return queue is not None and queue.durable
 
     def refuse(self, key: Key) -> None:
-        """Record that a message was refused. A node whose ring was already breaking may have accepted it."""
+        """Record that a message was refused, because another node may have accepted it as the ring broke."""
         self.refused.append(key)
 
     def certain_error(self, name: bytes, priority: int, size: int) -> CsError:
-        """Return the error that a send with these arguments would get even with empty queues, or OK."""
+        """Return the error that a send would get even if all queues were empty, or OK.
+
+        `name` is the destination queue or group; `priority` and `size` describe the message.
+        """
         group, queue = self.groups.get(name), self.names.get(name)
         if group is None and queue is None:
             return CsError.NOT_EXIST
@@ -352,7 +359,7 @@ class Table:
         self._count()
 
     def set_applied(self, incarnations: Incarnations, present: Collection[int]) -> None:
-        """Set the merged version vector. For nodes in `present`, the last incarnation is the current one."""
+        """Install the merged version vector. A `present` node's last range is its current daemon run."""
         self.applied = {nodeid: some[-1] for nodeid, some in incarnations.items() if nodeid in present}
         self.applied_before = {
             nodeid: before
@@ -361,7 +368,7 @@ class Table:
         }
 
     def fill(self, queue: Key, priority: int, place: int, stored: bytes) -> None:
-        """Replace a placeholder with the transferred message. Anything else at that position stays."""
+        """Store a transferred message at its position, if that position still holds a placeholder."""
         known = self.queues.get(queue)
         if known is None:
             return
@@ -372,7 +379,10 @@ class Table:
             self.absent -= 1
 
     def mark_absent_lost(self) -> None:
-        """Set placeholders aside as lost, because no member has their contents. A merge can restore them."""
+        """Move all placeholders to `Area.lost`, because no member has their contents.
+
+        A later merge can restore the messages.
+        """
         for queue in self.queues.values() if self.absent else ():
             for area in queue.areas:
                 area.messages, area.lost, area.used = area.split_by_presence()

@@ -77,7 +77,7 @@ class Tracking:
             self._table.tracked.discard(name)
 
     def notify(self, changes: Sequence[Change]) -> None:
-        """Notify the tracking clients. The changed queue is listed first; a removed one is not counted."""
+        """Notify the clients that track the changed groups. The changed queue is listed first."""
         for change in changes:
             changed = [(change.queue, change.change)]
             rest = [(name, MsgChange.NO_CHANGE) for name in change.members if name != change.queue]
@@ -95,7 +95,9 @@ class Tracking:
         }
 
     def compare(self, before: Mapping[bytes, Mapping[bytes, bool]]) -> None:
-        """Notify clients of what a synchronisation has changed. `before` is the earlier `groups()`."""
+        """Notify clients of the group changes made by a merge. `before` is the result of `groups()` before
+        it.
+        """
         after = self.groups()
         for name, old in before.items():
             new = after.get(name, {})

@@ -16,7 +16,7 @@ from aisexec.services.serials import Key
 
 
 class Missing(NamedTuple):
-    """The positions in one area of a queue whose contents other nodes lack."""
+    """The positions, in one queue and priority, of the messages whose contents other nodes lack."""
 
     queue: Key
     priority: int
@@ -24,16 +24,16 @@ class Missing(NamedTuple):
 
 
 class Transfer(PartSender):
-    """Multicasts the contents that this node must supply, and tracks which members still lack some."""
+    """Multicasts message contents to nodes that lack them, and tracks which members are still incomplete."""
 
     def __init__(self, context: Context, table: Table) -> None:
         super().__init__(context)
         self._table = table
         self.lacking: dict[int, int] = {}
-        """Maps each member that still lacks contents to the lowest node of its former partition."""
+        """Maps each member that still lacks message contents to the lowest node of its old partition."""
 
     def start(self, missing: Iterable[Missing], ring_seq: int) -> None:
-        """Start sending these messages. Any that is read before its turn is skipped."""
+        """Start sending the contents of these messages, skipping any that are read in the meantime."""
         self.stop()
         self.enqueue(_parts(self._contents(missing), ring_seq))
 

@@ -11,7 +11,9 @@ from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.layouts.amf import Entity
 
 CHANNEL: Final = b"amf"
-"""The event channel. Its patterns are service, unit, and role or `changed`; the data is the logged text."""
+"""The name of the event channel. An event's patterns are the service, the unit, and the new role or
+`changed`. Its data is the logged text.
+"""
 
 
 class Notifications:
@@ -22,7 +24,10 @@ class Notifications:
         self._publisher = publisher
 
     def flush(self, table: Table, *, publish: bool) -> None:
-        """Log the table's new events. `publish` is set on one node only, so that each is published once."""
+        """Log the table's new events, and also publish them if `publish` is set.
+
+        Only one node sets `publish`, so that each event is published once.
+        """
         events, table.events = table.events, []
         for event in events:
             unit = table.cluster.units[event.unit]

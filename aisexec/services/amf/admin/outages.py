@@ -14,7 +14,10 @@ class Outages:
         self._context = context
         self._since: dict[int, float] = {}
         self.lost_at: float | None = None
-        """The time when the node that the current message releases was lost. Its outages began then."""
+        """While a lost node is being released, the time at which the node was lost; otherwise None.
+
+        The outages of that node's services are measured from this time.
+        """
         self.last = 0.0
         self.longest = 0.0
 
@@ -23,7 +26,7 @@ class Outages:
         self._since.clear()
 
     def update(self, table: Table) -> None:
-        """Start and finish outages according to the table's current handovers."""
+        """Start timing each instance that has lost its active unit, and stop once it is active again."""
         begin = self._context.now if self.lost_at is None else self.lost_at
         self.lost_at = None
         for instance in table.handovers:

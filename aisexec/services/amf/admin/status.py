@@ -70,7 +70,7 @@ def _note(table: Table, unit: Unit, assignment: Assignment) -> str:
 
 
 def _component_rows(unit: Unit, assignment: Assignment, step: PendingStep | None) -> Iterator[Row]:
-    """Yield a row for each component that AMF runs in a unit, if there are several."""
+    """Yield a row for each component that AMF runs in a unit. Yield nothing if there is only one."""
     shown = [pair for pair in enumerate(unit.components) if pair[1].kind not in (Kind.CLEANUP, Kind.EXTERNAL)]
     for index, component in shown if len(shown) > 1 else ():
         runs = assignment.role is ACTIVE or (component.standby and assignment.role is not NONE)

@@ -32,7 +32,7 @@ def why(table: Table, target: EntityRef, now: int) -> Iterator[str]:
 
 
 def gone_hint(node: str) -> str:
-    """Return the advice for an absent node that blocks services until it is known to be off."""
+    """Return advice for the operator about an absent node that blocks services from starting."""
     return f"{node} may still be running services. If it is powered off, run: aisexec-amf gone {node}"
 
 

@@ -14,8 +14,8 @@ from aisexec_ipc.layouts.amf import AmfNotice, Invoked
 INVOCATION_DELAY = 0.02
 """Seconds added to the period before AMF invokes a healthcheck.
 
-A client that polls with the period as its timeout then sees that timeout first, which OpenAIS's `testamf1`
-needs.
+OpenAIS's `testamf1` polls with the period as its timeout, and needs the poll to time out before the callback
+arrives.
 """
 
 
@@ -30,9 +30,9 @@ class Healthcheck:
     host: Host
     on_failed: Callable[[str, Recovery], None]
     is_due: Callable[[], bool] = lambda: True
-    """Returns False while the component need not answer."""
+    """Returns True if the component must answer healthchecks now."""
     timer: int = 0
-    """The number of the timer for the next invocation, or for the answer's timeout."""
+    """The id of the running timer, which waits either for the next period or for the component's answer."""
     invocation: int = 0
 
     def start(self) -> None:

@@ -131,7 +131,10 @@ class Requests:
         return CsError.OK if is_valid else CsError.BAD_OPERATION
 
     def _start_legacy_healthchecks(self, located: Located) -> None:
-        """Start the healthchecks of an A.01.01 client, which has no call for that and may sleep if idle."""
+        """Start all configured healthchecks for a client of the old A.01.01 API, which cannot start them.
+
+        The client has to answer only while it is active or standby, because it may sleep otherwise.
+        """
         csis = self._local.runners[located.unit.number].unit.csis
         for check in located.component.healthchecks:
             running = self._start_healthcheck(located, check, Invoked.BY_AMF, Recovery.NO_RECOMMENDATION)
@@ -295,7 +298,7 @@ class Requests:
         self._respond(client, AmfRequest.PM_STOP, error)
 
     def _unwatch(self, number: int, errors: int) -> None:
-        """Stop treating these kinds of exit as failures, and stop monitoring if none is left."""
+        """Stop treating the kinds of exit in `errors` as failures. Stop monitoring if no kind remains."""
         process = self._monitored[number]
         if left := process.errors & ~errors:
             self._monitored[number] = process._replace(errors=left)
@@ -340,7 +343,7 @@ class Requests:
         if error is not CsError.OK or located is None:
             return
         runner = self._local.runners.get(located.unit.number)
-        # only this node knows that a proxy can restart it
+        # Handle the error locally, because only this node knows that a proxy can restart the component.
         if runner is not None and runner.unit.proxied.controls(located.component):
             self._local.on_fault(located, ": an error was reported", request.recovery)
         else:

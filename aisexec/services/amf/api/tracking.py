@@ -34,7 +34,7 @@ Members = dict[str, tuple[HaState, int]]
 
 @dataclass(slots=True)
 class Track:
-    """One client's subscription to one protection group, with the members that it was last sent."""
+    """One client's subscription to one protection group. `known` is the membership last sent to it."""
 
     flags: int
     known: Members = field(default_factory=dict)

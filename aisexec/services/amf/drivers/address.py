@@ -8,7 +8,7 @@ from aisexec.services.amf.model import Component
 
 
 class AddressDriver(ProcessDriver):
-    """Has the guard add and remove a unit's virtual IP addresses."""
+    """Adds and removes a unit's virtual IP addresses, through the guard process."""
 
     def _launch(self, component: Component) -> Steps:
         number = self._env.waiter.expect()

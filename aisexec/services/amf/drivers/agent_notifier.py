@@ -10,7 +10,7 @@ from aisexec.services.amf.table.state import Table
 
 
 class AgentNotifier:
-    """Resumes a unit once the agents of all replicas in the ring have run their notify action."""
+    """Lets a unit continue once the OCF agents of all reachable replicas have run their notify action."""
 
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher

@@ -1,4 +1,4 @@
-"""Maps component service instances (CSIs) to the components of a unit, and describes role changes to them."""
+"""Maps component service instances (CSIs) to components, and builds the details of CSI set callbacks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec.services.amf.table.state import Table
 from aisexec_ipc.layouts.amf import CsiFlag, HaState, Transition
 
 NO_INSTANCE = -1
-"""The instance number of a CSI whose service instance a reload has removed."""
+"""The instance number given to a CSI after a reload has removed its service instance."""
 
 
 class Csi(NamedTuple):
@@ -22,7 +22,11 @@ class Csi(NamedTuple):
 
 
 def component_for(unit: Unit, part: Part) -> Component | None:
-    """Return the component that serves a CSI: a listed member, else one matching its type, else its name."""
+    """Return the unit's component that serves a CSI, or None.
+
+    If the CSI lists its members, the component must be one of them. Otherwise it is matched by the CSI's type
+    or, failing that, by the CSI's name.
+    """
     components = unit.components
     if part.members:
         return next((one for one in components if one.name in part.members), None)
@@ -32,7 +36,7 @@ def component_for(unit: Unit, part: Part) -> Component | None:
 
 
 def csis_of(unit: Unit, instance: Instance) -> list[Csi]:
-    """Return an instance's CSIs with their components, each after the CSIs that it depends on."""
+    """Return an instance's CSIs with their components, sorted so that dependencies come first."""
     found = [
         Csi(component, instance.number, part)
         for part in instance.parts

@@ -1,4 +1,4 @@
-"""The callbacks that give SA-aware components their roles, and A.01.01 clients their readiness state."""
+"""Sends role callbacks to SA-aware components, and readiness callbacks to clients of the A.01.01 API."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ FIRST_ROLES: tuple[HaState, ...] = (ACTIVE, STANDBY)
 
 
 class CsiAssignments:
-    """The CSI assignments of one unit's registered components. Calls `on_fault` if one does not comply."""
+    """Tracks and changes the CSI assignments of one unit's registered components.
+
+    Calls `on_fault` if a component refuses a callback or does not answer in time.
+    """
 
     def __init__(self, env: UnitEnvironment, on_fault: Callable[[Component, str], None]) -> None:
         self._env = env
@@ -33,9 +36,9 @@ class CsiAssignments:
         self._in_service: set[str] = set()
         """The A.01.01 components that have been told that they are in service."""
         self._removing: dict[CsiKey, HaState] = {}
-        """The previous roles of assignments whose removal has not been acknowledged."""
+        """The former role of each assignment being removed, until the component acknowledges."""
         self._stopping: dict[CsiKey, Csi] = {}
-        """The active assignments that a component has been told to give up and has not acknowledged."""
+        """The active assignments that a component was told to give up, until it confirms that it has."""
 
     @property
     def has_any(self) -> bool:
@@ -61,7 +64,11 @@ class CsiAssignments:
         return any(role in (ACTIVE, STANDBY) for role in roles)
 
     def role(self, component: str, csi: str) -> HaState:
-        """Return the role for saAmfHAStateGet: the latest one given, until its removal is acknowledged."""
+        """Return the role that saAmfHAStateGet reports for a component and CSI.
+
+        This is the latest role assigned. A role that is being removed is reported until the component
+        answers.
+        """
         key = component, csi
         return self._roles[key][1] if key in self._roles else self._removing.get(key, NONE)
 
@@ -72,7 +79,7 @@ class CsiAssignments:
         self._in_service.discard(component)
 
     def quiesce_unresponsive(self, component: str) -> None:
-        """Queue QUIESCED for a hung component that AMF cannot stop, for it to find if it ever resumes."""
+        """Send QUIESCED to a hung component that AMF cannot stop, so that it stops working if it resumes."""
         host = self._env.host
         for (name, _), (csi, role) in self._roles.items():
             if name == component and role in WORKING_ROLES:
@@ -91,14 +98,14 @@ class CsiAssignments:
         self._stopping = {key: renumbered(csi) for key, csi in self._stopping.items()}
 
     def on_interrupted(self) -> None:
-        """Treat unacknowledged stops as still active, so that they are requested again."""
+        """Mark assignments as ACTIVE again if their stop was not acknowledged, so that it is repeated."""
         self._roles |= {key: (csi, ACTIVE) for key, csi in self._stopping.items()}
         self._stopping.clear()
 
     def next_withdrawal(self, running: Collection[str], *, follows_table: bool) -> Steps | None:
         """Return the next step that quiesces or removes an unwanted assignment, or None if there is none.
 
-        Without `follows_table`, all assignments are unwanted.
+        If `follows_table` is False, all assignments are unwanted.
         """
         wanted = dict(self._wanted(running)) if follows_table else {}
         for csi, role in reversed(self._roles.values()):
@@ -115,7 +122,7 @@ class CsiAssignments:
         return None
 
     def remove_all(self, component: str) -> Steps:
-        """Remove all assignments of a component. Return True if it has acknowledged that it is inactive."""
+        """Remove all assignments of a component. Return True if the component confirmed that it stopped."""
         while csi := next((csi for key, (csi, _) in self._roles.items() if key[0] == component), None):
             yield from self._remove(csi)
         return all(key[0] != component for key in self._stopping)
@@ -193,7 +200,10 @@ class CsiAssignments:
     def _await_answer(
         self, component: Component, number: int, timeout: float, request: str, *, sent: bool
     ) -> Steps:
-        """Wait for the answer to a callback, and return True if it is OK. Silence or refusal is a fault."""
+        """Wait for the answer to a callback, and return True if it is OK.
+
+        A timeout or an error answer is reported as a fault of the component.
+        """
         self._env.host.dispatcher.set_timeout(number, timeout if sent else 0.0)
         event = yield
         error = event.error if isinstance(event, Answered) else None

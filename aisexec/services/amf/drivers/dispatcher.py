@@ -16,20 +16,20 @@ Handler = Callable[[Any], None]
 
 
 class TimerFired(NamedTuple):
-    """The event that a timer or timeout has expired."""
+    """An event: a timer or timeout has expired."""
 
     number: int
 
 
 class Answered(NamedTuple):
-    """The event that a client has responded to a callback."""
+    """An event: a client has responded to a callback."""
 
     number: int
     error: int
 
 
 class NoAnswer(NamedTuple):
-    """The event that a component will never respond, because it has failed or unregistered."""
+    """An event: a component has failed or unregistered, so it will never respond to its callback."""
 
 
 class Dispatcher:
@@ -43,7 +43,10 @@ class Dispatcher:
         self._timers = Deadlines[int](context, lambda number: self.dispatch(TimerFired(number)))
 
     def next_number(self) -> int:
-        """Return a request number, higher than those that the guard may hold from an earlier daemon."""
+        """Return a new request number.
+
+        Numbers follow the clock, so they exceed any that the guard remembers from before a daemon restart.
+        """
         self._last_number = max(self._last_number + 1, int(self._context.now * 1e6))
         return self._last_number
 
@@ -73,7 +76,10 @@ class Dispatcher:
         return number
 
     def dispatch(self, event: Any) -> None:
-        """Pass an event to its handler, which stays registered only if an `Ended` event may follow."""
+        """Pass an event to the handler of its request.
+
+        The handler is then removed, unless the request may still produce an `Ended` event.
+        """
         lasts = isinstance(event, Watched) or (isinstance(event, Started | Addressed) and not event.problem)
         handler = self._handlers.get(event.number) if lasts else self._handlers.pop(event.number, None)
         if handler is not None:
@@ -82,7 +88,7 @@ class Dispatcher:
 
 
 class Waiter:
-    """The handler for all requests of one unit. It records the request that the unit's coroutine awaits."""
+    """Receives the results of all requests of one unit, and records which one its coroutine awaits."""
 
     def __init__(self, dispatcher: Dispatcher, on_event: Handler) -> None:
         self._dispatcher = dispatcher
@@ -90,13 +96,13 @@ class Waiter:
         self.awaited = 0
         """The number of the awaited request, or 0 while the coroutine is idle or running."""
         self.asked = ""
-        """The component that has to answer the awaited request, if that request is a callback."""
+        """The name of the component whose callback answer is awaited. Empty for other requests."""
 
     def __call__(self, event: Any) -> None:
         self._on_event(event)
 
     def expect(self, answer_from: str = "") -> int:
-        """Return the number for a new request, whose result resumes the coroutine."""
+        """Register a new request and return its number. The request's result will resume the coroutine."""
         self.awaited, self.asked = self._dispatcher.register(self), answer_from
         return self.awaited
 

@@ -21,7 +21,7 @@ class Mode(Enum):
     """What the units of a node may do. The supervisor sets it; a unit may be further restricted."""
 
     STOP = auto()
-    """Everything must stop, because the other nodes do not count on anything running here."""
+    """Everything on this node must stop, because the other nodes assume that nothing runs here."""
     HOLD = auto()
     """Nothing is started or stopped, because the other nodes may not have the same table."""
     RUN = auto()
@@ -49,18 +49,21 @@ class Fault(NamedTuple):
     reason: str
     recovery: Recovery = Recovery.NO_RECOMMENDATION
     in_maintenance: bool = False
-    """True if it was found during maintenance, so that an operator may have fixed it since."""
+    """True if the fault was found during maintenance. An operator may have fixed it since."""
 
 
 @dataclass(slots=True)
 class UnitEnvironment:
-    """The state that the drivers of one unit share. A reload replaces `unit`, or `host` if it removes it."""
+    """The state that the drivers of one unit share.
+
+    A reload replaces the `unit` field. If the reload removes the unit, it replaces `host` instead.
+    """
 
     unit: Unit
     host: Host
     waiter: Waiter
     faults: dict[str, Fault] = field(default_factory=dict)
-    """The first fault of each component, by name, until the component has been stopped."""
+    """The first fault of each component, by component name. It is kept until the component is stopped."""
     exit_requests: dict[str, int] = field(default_factory=dict)
     """The request number under which the guard reports that a component has exited, by component name."""
 
@@ -74,7 +77,7 @@ class UnitEnvironment:
         return (yield)
 
     def call_back(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
-        """Invoke a callback of a registered component, and return its answer or the event of its absence."""
+        """Invoke a component's callback and wait. Return `Answered`, or else `TimerFired` or `NoAnswer`."""
         number = self.waiter.expect(component.name)
         sent = self.host.registry.invoke(callback, component.name, number)
         self.host.dispatcher.set_timeout(number, timeout if sent else 0.0)

@@ -9,7 +9,7 @@ from aisexec.services.programs import Mount
 
 
 class MountDriver(ProcessDriver):
-    """Has the guard mount and unmount a unit's file systems."""
+    """Mounts and unmounts a unit's file systems, through the guard process."""
 
     def _launch(self, component: Component) -> Steps:
         mount, timeout = Mount(*component.mount), component.times.instantiate

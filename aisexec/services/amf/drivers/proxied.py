@@ -1,7 +1,7 @@
 """The driver for SA Forum proxied components, which a registered proxy starts and stops on request.
 
-If the proxy lacks the callbacks for that, the component is treated like any externally started one: it counts
-as running while it is registered.
+If the proxy has no instantiate and cleanup callbacks, AMF treats the component as externally started: the
+component counts as running while it is registered.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class ProxiedDriver(ProcessDriver):
         return _PROXY_CALLBACKS in registration.callbacks and bool(self._env.unit.nodeid)
 
     def start(self, component: Component) -> Steps:
-        """Ask the proxy to instantiate the component, unless it starts only with its first assignment."""
+        """Ask the proxy to instantiate the component. An on-demand component is left for its assignment."""
         if component.on_demand:
             return ""
         self._started.discard(component.name)
@@ -45,7 +45,7 @@ class ProxiedDriver(ProcessDriver):
         return problem
 
     def stop(self, component: Component) -> Steps:
-        """Ask the proxy to terminate the component, or to clean it up if it has failed or does not stop."""
+        """Ask the proxy to terminate the component. Ask for cleanup if it has failed or does not stop."""
         problem, registry = "", self._env.host.registry
         if not (yield from self._terminate(component)):
             problem = yield from self._ask(component, AmfNotice.PROXIED_CLEANUP, component.times.cleanup)

@@ -34,7 +34,7 @@ class Registration:
 
     @property
     def uses_readiness(self) -> bool:
-        """True for an A.01.01 client, which is told its readiness state by callback."""
+        """True if the client uses the old A.01.01 API, which has a callback for the readiness state."""
         return bool(self.callbacks & Callbacks.READINESS_SET)
 
 
@@ -49,7 +49,7 @@ class Registry:
         self.quiescing: dict[int, int] = {}
         """For each QUIESCING invocation, the request number that waits for saAmfCSIQuiescingComplete."""
         self.on_proxied_stopped: Callable[[str], None] = lambda component: None
-        """Called when a proxy has stopped a component, which remains registered."""
+        """Called with a component's name after its proxy has stopped it. The component stays registered."""
 
     def registered_by(self, client: int) -> list[str]:
         """Return the components that a client has registered."""

@@ -22,12 +22,15 @@ CLONE: Final[Mapping[str, str]] = {
 }  # fmt: skip
 
 LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
-"""The legacy role names, which are the only ones that many agents understand."""
+"""Maps role names to Pacemaker's legacy names. Many agents understand only the legacy names."""
 
 
 
 def clone_variables(table: Table, unit: Unit) -> dict[str, str]:
-    """Return the clone variables that do not depend on roles, which the guard also uses to stop a replica."""
+    """Return the clone variables that stay the same in every role.
+
+    The guard also uses these variables when it has to stop a replica itself.
+    """
     if unit.replica is None:
         return {}
     group = table.cluster.groups[unit.group]
@@ -40,7 +43,10 @@ def clone_variables(table: Table, unit: Unit) -> dict[str, str]:
 def notify_variables(
     table: Table, unit: Unit, operation: str = "", actor: Unit | None = None
 ) -> dict[str, str]:
-    """Return the notify variables that list the replicas by role, while `actor` performs `operation`."""
+    """Return the notify variables, which list the replicas by role.
+
+    If `actor` is given, the variables also name it as the replica that performs `operation`.
+    """
     group = table.cluster.groups[unit.group]
     units = [table.cluster.units[number] for number in group.units]
     if unit.replica is None:
@@ -63,7 +69,10 @@ def notify_variables(
 
 
 def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool = True) -> list[str]:
-    """Return the nodes on which a unit of the same group has a role, by default only if it has confirmed."""
+    """Return the nodes whose unit in the same group as `unit` has `role`.
+
+    Roles that have not been confirmed yet are included only if `confirmed` is False.
+    """
     cluster = table.cluster
     instances = cluster.groups[unit.group].instances
     found = ((number, one) for instance in instances for number, one in table.assignments[instance].items())

@@ -14,15 +14,15 @@ from aisexec.services.programs import Watched
 
 
 class Checks:
-    """Runs the check command of each component at its interval, unless systemd reports on it directly."""
+    """Runs each component's check command periodically, except where systemd reports failures itself."""
 
     def __init__(self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver]) -> None:
         self._env = env
         self._drivers = drivers
         self._pending: dict[int, Component] = {}
-        """The checked components, by the number of their interval timer or of their running check."""
+        """The monitored components, keyed by the request number of their timer or of their running check."""
         self._watched: set[str] = set()
-        """The components whose exit systemd reports to the guard."""
+        """The components that need no polling, because systemd notifies the guard when they exit."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._pending
@@ -54,7 +54,7 @@ class Checks:
         self.pause(component)
 
     def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
-        """Switch between polling and systemd's notifications when the guard's watch starts or fails."""
+        """Stop polling a component once the guard watches it through systemd. Poll again if that fails."""
         for component in components:
             if self._env.exit_requests.get(component.name) == event.number:
                 self.pause(component)

@@ -1,4 +1,4 @@
-"""The collection of this node's units, through which the rest of AMF reaches the runner."""
+"""All units on this node. The rest of AMF uses the runner package only through this module."""
 
 from __future__ import annotations
 
@@ -70,12 +70,12 @@ class LocalUnits:
         self.neighbours.new.clear()
 
     def load(self, table: Table) -> None:
-        """Switch to the table of another amf.conf. Units in both files keep running; removed ones stop."""
+        """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
         cluster, host = table.cluster, self.host
         allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
         self._failovers = None if allowed is None else Budget(allowed)
         before = {runner.unit.config.name: runner for runner in self.runners.values()}
-        # The numbers of removed units are valid only in the old table, so they keep it and report nothing.
+        # Removed units keep the old table, because their numbers are valid only there. They send no reports.
         detached = replace(host, mode=Mode.STOP, send=lambda message: None)
         host.table, self.runners, self.neighbours.units = table, {}, {}
         self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
@@ -99,7 +99,7 @@ class LocalUnits:
 
     @property
     def is_stopping_removed(self) -> bool:
-        """True while something runs that amf.conf no longer contains."""
+        """True while a component that was removed from amf.conf is still running."""
         return bool(self._orphans) or any(runner.unit.is_busy for runner in self._removed)
 
     @property
@@ -119,7 +119,10 @@ class LocalUnits:
 
     @property
     def running_units(self) -> list[RunningUnit]:
-        """The units to list in `NodeRunning`. Units without a fixed node report their own registrations."""
+        """The units to list in a `NodeRunning` message.
+
+        Units without a fixed node are left out, because they report their registrations separately.
+        """
         strays = (self.components[name].unit.number for name in self.strays.stuck)
         found = {unit: RunningUnit(unit, standby=False, complete=False) for unit in strays}
         claims = (unit.claim for unit in self.neighbours.units.values() if unit.config.nodeid)
@@ -163,7 +166,10 @@ class LocalUnits:
         self.host.dispatcher.dispatch(event)
 
     def on_guard_resumed(self, held: Iterable[Held]) -> None:
-        """Take over what the guard has kept running since an earlier daemon, and stop any orphans."""
+        """Adopt the components that the guard kept running during a daemon restart.
+
+        Components that amf.conf no longer has on this node (orphans) are stopped.
+        """
         by_unit: dict[int, dict[str, Held]] = {}
         for one in held:
             located = self.components.get(one.component)
@@ -173,7 +179,7 @@ class LocalUnits:
                 self._orphans.add(one.component)
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
-        if self._orphans:  # a unit that does not run yet may be an orphan under a new name
+        if self._orphans:  # A unit that is not running yet may be a renamed orphan, so it must wait.
             units = self.neighbours.units.items()
             self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
 
@@ -236,14 +242,14 @@ class LocalUnits:
         acknowledge()
 
     def on_agent_notified(self, sender: int, message: AgentNotified) -> None:
-        """Count an acknowledgement if the notification came from this node."""
+        """Record a node's acknowledgement of an agent notification, if this node sent the notification."""
         if self.host.table.cluster.units[message.unit].nodeid == self._nodeid:
             self.host.notifier.on_acknowledged(sender, message.request)
 
     # Events that the units emit.
 
     def _on_report(self, message: AmfMessage) -> None:
-        """Send a unit's message, counting restarts and failing the node once too many units have failed."""
+        """Send a unit's report and count restarts. Mark the node as failed if too many units have failed."""
         if isinstance(message, UnitPresence):
             self.restarts += message.presence is Presence.RESTARTING
         elif isinstance(message, UnitFailed) and self._failovers is not None:

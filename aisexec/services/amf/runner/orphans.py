@@ -1,4 +1,4 @@
-"""Orphans: components that an earlier daemon started and that amf.conf no longer has on this node."""
+"""Stops orphans: components that kept running during a daemon restart but have been removed from amf.conf."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ORPHAN_STOP_TIMEOUT: Final = 10.0
 
 
 class Orphans:
-    """Stops orphans, retrying until the guard confirms. It is true while any orphan may still run."""
+    """Stops orphans, retrying until the guard confirms. `bool(orphans)` is True while any may still run."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -29,7 +29,7 @@ class Orphans:
         self._stop(component)
 
     def clear(self) -> None:
-        """Forget all orphans, because the guard has stopped everything."""
+        """Forget all orphans. Called after the guard has stopped everything."""
         self._running.clear()
 
     def _stop(self, component: str) -> None:

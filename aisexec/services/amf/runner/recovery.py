@@ -6,11 +6,11 @@ from aisexec.services.amf.drivers.environment import Fault
 from aisexec.services.amf.model import Allowance, Group, Recovery
 
 RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 600.0
-"""The bounds, in seconds, of the back-off before a unit that has failed too often is tried again."""
+"""The shortest and longest back-off in seconds before retrying a unit that has failed too often."""
 
 
 class Budget:
-    """Allows a limited number of events in a period that begins with the first of them."""
+    """A rate limiter: allows a fixed number of events per period. The first event starts the period."""
 
     def __init__(self, allowance: Allowance) -> None:
         self._allowance = allowance
@@ -26,7 +26,7 @@ class Budget:
 
 
 class Backoff:
-    """An exponential back-off, which returns to `first` after `reset_after` seconds without a failure."""
+    """An exponential back-off. The delay returns to `first` after `reset_after` seconds without a failure."""
 
     def __init__(self, first: float, shortest: float, longest: float, reset_after: float) -> None:
         self._first, self._shortest, self._longest, self._reset_after = first, shortest, longest, reset_after

@@ -1,7 +1,7 @@
 """Strays: services that already run outside cluster control, started at boot by systemd or by hand.
 
-A node looks for strays once, when its guard starts with nothing running. It stops them before it reports that
-it is idle. A stray that cannot be stopped is reported as active on this node.
+A node looks for strays once, when its guard starts with nothing running. The node stops all strays before it
+reports itself idle. A stray that cannot be stopped is reported as active on this node.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from aisexec.totem.types import LOG_ERR, LOG_WARNING
 PROBE_TIMEOUT: Final = 30.0
 
 UNITS_PER_QUERY: Final = 50
-"""The number of systemd units queried by one command. The guard keeps only the end of a command's output."""
+"""The most systemd units per query. It is limited because the guard truncates a command's output."""
 
 
 class StrayState(Enum):
-    """The progress of dealing with one possible stray."""
+    """The state of a stray: a service that may be running outside cluster control."""
 
     PROBING = auto()
-    """Its agent is being asked whether it runs."""
+    """The OCF agent is being asked whether the service is running."""
     STOPPING = auto()
     STUCK = auto()
     """A stop has failed, and is retried periodically."""
@@ -48,7 +48,10 @@ class _Stray:
 
 
 class Strays:
-    """Finds and stops the strays on this node. Calls `on_changed` when one is gone or turns out stuck."""
+    """Finds and stops strays: services that run on this node outside cluster control.
+
+    Calls `on_changed` when a stray has stopped or has failed to stop.
+    """
 
     def __init__(self, host: Host, on_changed: Callable[[], None]) -> None:
         self._host = host
@@ -58,7 +61,7 @@ class Strays:
 
     @property
     def may_exist(self) -> bool:
-        """True while a stray runs or the search is unfinished."""
+        """True while a service runs outside cluster control, or until the search has finished."""
         return bool(self._strays or self._open_queries)
 
     @property
@@ -68,11 +71,11 @@ class Strays:
 
     @property
     def is_search_finished(self) -> bool:
-        """True once every stray has been stopped or is known to be stuck."""
+        """True once every service found outside cluster control has stopped or has failed to stop."""
         return not self._open_queries and len(self.stuck) == len(self._strays)
 
     def search(self, components: Iterable[tuple[Component, AgentDriver]]) -> None:
-        """Probe the OCF resources and systemd units among these components."""
+        """Check which of these components already run. Only OCF resources and systemd units are probed."""
         units = []
         for component, agent in components:
             if component.kind is Kind.AGENT:
@@ -88,7 +91,7 @@ class Strays:
             self._run(partial(self._on_unit_states, batch), "systemd", query, PROBE_TIMEOUT)
 
     def adopt(self, component: str) -> None:
-        """Give up stopping a stray, because its component is being started on this node."""
+        """Stop treating a component as a stray. Called when AMF starts the component on this node."""
         self._strays.pop(component, None)
 
     def _on_unit_states(self, batch: list[_Stray], result: Ran) -> None:
@@ -136,6 +139,6 @@ class Strays:
         self._host.dispatcher.call_later(partial(self._on_event, stray), STOP_RETRY_INTERVAL)
 
     def _run(self, handler: Handler, name: str, command: Command, timeout: float) -> None:
-        """Run a command that needs no lease and leaves nothing for the guard to stop."""
+        """Run a one-off command through the guard. It needs no lease, and the guard does not track it."""
         command = command._replace(leased=False, ending=(), keeps=False, last=False)
         self._host.programs.run(self._host.dispatcher.register(handler), f"copies={name}", command, timeout)

@@ -58,7 +58,7 @@ class UnitRunner:
     # The loop.
 
     def reconcile(self) -> None:
-        """Re-evaluate the unit: take a step if it is idle, or cancel a start that is no longer wanted."""
+        """Re-evaluate the unit: take the next step if none is in progress, or cancel an unwanted start."""
         if self._is_executing:
             return
         unit, starting = self.unit, self.unit.starting
@@ -109,7 +109,8 @@ class UnitRunner:
         if self._env.host.mode is Mode.STOP and unit.has_busy_dependents:
             return None
         if follows_table and unit.running and not unit.is_assigned_active and unit.has_active_followers:
-            # The scheduler normally stops followers first, but not when it resolves a conflict.
+            # Wait for the units that run `with` and `after` this one to stop. The scheduler normally stops
+            # them first, but not when it resolves a conflict.
             return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
 
@@ -164,7 +165,7 @@ class UnitRunner:
                 self.on_fault(component, describe_exit(event))
 
     def on_guard_stopped_all(self) -> None:
-        """Start over after the guard has stopped everything. Externally started components keep running."""
+        """Reset the unit after the guard has stopped everything. External components keep running."""
         unit = self.unit
         external = {one.name for one in unit.components if one.kind is Kind.EXTERNAL} & unit.running
         self._loop.close()
@@ -177,7 +178,7 @@ class UnitRunner:
         unit.running |= external
 
     def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
-        """Take over the components that the guard has kept running since an earlier daemon."""
+        """Adopt this unit's components that the guard kept running during a daemon restart."""
         unit = self.unit
         for component in unit.components:
             if component.name not in held:
@@ -203,7 +204,7 @@ class UnitRunner:
         self.reconcile()
 
     def on_unregistered(self, component: Component, reason: str) -> None:
-        """Handle the end of a registration, which is a fault if AMF started the component and wants it."""
+        """Handle an unregistration. It is a fault unless the component is external or is stopping."""
         if component.kind is Kind.EXTERNAL:
             self._steps.drop_external(component)
         else:
@@ -240,7 +241,7 @@ class UnitRunner:
             self.reconcile()
 
     def on_claim_delivered(self) -> None:
-        """Report the unit's presence again, because delivering `NodeRunning` has reset it in the table."""
+        """Report the unit's presence again, after this node's `NodeRunning` message has reset it."""
         unit = self.unit
         unit.is_only_stray = not unit.running and unit.has_stuck_stray
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:

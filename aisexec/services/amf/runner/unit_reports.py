@@ -32,13 +32,16 @@ class UnitReporter:
     def reset(self) -> None:
         """Forget the reports in flight and the slow-step timer."""
         self._confirmed: dict[int, int] = {}
-        """The serial of the latest assignment confirmed, by instance."""
+        """For each instance, the serial number of the latest assignment that this unit has confirmed."""
         self._presence: Presence | None = None
-        """The presence state that has been sent and not yet delivered."""
+        """The presence state in a report that is still in flight, or None."""
         self.slow_step_timer = 0
 
     def resend(self) -> None:
-        """Repeat the reports that other nodes may have missed, or allow the next step to repeat them."""
+        """Repeat the reports that other nodes may have missed.
+
+        Registrations and a failure are sent now. Presence and confirmations are sent by the unit's next step.
+        """
         unit, host = self._unit, self._env.host
         self._confirmed.clear()
         self._presence = None
@@ -66,28 +69,32 @@ class UnitReporter:
             self._env.host.send(ComponentPresence(self._unit.config.number, index, registered))
 
     def send_failure(self, *, node_failed: bool = False) -> None:
-        """Report that the unit has failed and stopped, which ends all its current assignments."""
+        """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""
         unit = self._unit
         serial = max((one.serial for one in unit.assignments.values()), default=0)
         message = UnitFailed(unit.config.number, serial, unit.failure, unit.auto_repair, node_failed)
         self._env.host.send(message)
 
     def send_steady_state(self) -> None:
-        """Report the presence state and confirm all assignments, now that no step is left to take."""
+        """Report the presence state and confirm all assignments. Called when the unit has no step left."""
         unit, config = self._unit, self._unit.config
         floating = not config.nodeid
         if unit.mode is not Mode.RUN or (floating and not unit.running):
             return
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
         known = self._presence or self._env.host.table.units[config.number].presence
-        # The table derives the presence of other units from their assignments, except after a restart.
+        # The table derives the presence of a unit that is not SA-aware from its assignments, except after a
+        # restart.
         reports_presence = config.is_sa_aware or known is Presence.RESTARTING
         if reports_presence and not floating and presence is not known:
             self.send_presence(presence)
         self.confirm_assignments(only_stops=False)
 
     def confirm_assignments(self, *, only_stops: bool) -> None:
-        """Confirm pending assignments. Stops are confirmed early, because other nodes wait for them."""
+        """Confirm pending assignments. With `only_stops`, confirm only those whose work has stopped.
+
+        Stops are confirmed as early as possible, because other nodes wait for them.
+        """
         unit = self._unit
         for instance, one in unit.assignments.items():
             has_stopped = one.role not in (ACTIVE, STANDBY) and not unit.may_serve(instance)
@@ -97,7 +104,7 @@ class UnitReporter:
                 self._env.host.send(AssignmentDone(unit.config.number, instance, one.serial))
 
     def start_slow_step_timer(self) -> None:
-        """Arrange to report the current step if it takes long and the unit has several components."""
+        """Start the timer that reports a slow start or stop. Units with one component do not report this."""
         dispatcher, several = self._env.host.dispatcher, len(self._unit.components) > 1
         dispatcher.cancel(self.slow_step_timer)
         self.slow_step_timer = dispatcher.call_later(self._env.waiter, SLOW_STEP_TIME) if several else 0
@@ -111,5 +118,5 @@ class UnitReporter:
             self._env.host.send(message)
 
     def _indexes(self, component: Component) -> list[int]:
-        """Return the component's index in the latest amf.conf, as a list that is empty if it was removed."""
+        """Return a list with the component's index in the current amf.conf, or [] if it was removed."""
         return [index for index, one in enumerate(self._unit.config.components) if one.name == component.name]

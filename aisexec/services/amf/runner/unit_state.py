@@ -24,14 +24,14 @@ from aisexec.services.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assign
 from aisexec_ipc.layouts.amf import HaState
 
 _STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
-"""The roles in which a running component with `standby` set is left running."""
+"""The roles in which a component with the `standby` option keeps running once it has started."""
 
 _OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
 """The kinds of component that an operator can restart by hand during maintenance."""
 
 
 class Activity(Enum):
-    """What a unit is doing to one of its components. STARTING and STOPPING are entered only from IDLE."""
+    """Whether a unit is starting or stopping a component. It returns to IDLE between any two activities."""
 
     IDLE = auto()
     STARTING = auto()
@@ -40,7 +40,7 @@ class Activity(Enum):
 
 @dataclass(slots=True)
 class Neighbours:
-    """The state that the units of this node share so that they can respect each other's dependencies."""
+    """The state shared by all units on this node, which they need to honour their dependencies."""
 
     strays: Strays
     units: dict[int, LocalUnit] = field(default_factory=dict)
@@ -55,11 +55,11 @@ class LocalUnit:
         self.env = env
         self.neighbours = neighbours
         self.components = env.unit.components
-        """The components as they were started. They differ from the configuration after a reload."""
+        """The components as configured when they were started. A reload may have changed `config` since."""
         self.running: set[str] = set()
         """The names of the components that run or may run."""
         self.removed_with: list[LocalUnit] | None = None
-        """If a reload has removed this unit, all the units that it removed; otherwise None."""
+        """All units removed by the reload that removed this one, or None if it is still configured."""
         self.csis = CsiAssignments(env, self.add_fault)
         self.agent = AgentDriver(env)
         self.proxied = ProxiedDriver(env, self.csis)
@@ -83,21 +83,23 @@ class LocalUnit:
         self.agent.promoted = ""
         self.activity = Activity.IDLE
         self.subject: Component | None = None
-        """The component that is being started or stopped. It is None exactly while the unit is IDLE."""
+        """The component that is being started or stopped, or None while the unit is IDLE."""
         self.outdated: set[str] = set()
-        """The components that an earlier daemon started with a different configuration."""
+        """The components that were started before a daemon restart and whose configuration has changed."""
         self.to_readopt: list[Component] = []
-        """The components that an earlier daemon started and that are not monitored yet."""
+        """The components that kept running during a daemon restart and are not being monitored yet."""
         self.failure = ""
-        """The reason why the unit gave up, until its `UnitFailed` message has been delivered."""
+        """The reason for the unit's failure. It is cleared when the `UnitFailed` message is delivered."""
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0
         """Seconds to wait before the next start, because of a failure."""
         self.is_only_stray = False
-        """True if the unit's claim to be running rests only on a stray that could not be stopped."""
+        """True if the unit was reported as running only because of a stray: a service that was started
+        outside cluster control and could not be stopped.
+        """
         self.is_available = False
-        """True if units that depend on this one may run. Restarting single components leaves it set."""
+        """True if units that depend on this one may run. It stays True while a single component restarts."""
 
     def enter(self, activity: Activity, component: Component | None = None) -> None:
         """Begin starting or stopping a component, or return to IDLE."""
@@ -108,7 +110,7 @@ class LocalUnit:
     def add_fault(
         self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION
     ) -> None:
-        """Record the failure of a running component, for the next step to recover from."""
+        """Record the failure of a running component. The unit's next step will recover from it."""
         if component.promotes and component.name != self.agent.promoted:
             recovery = Recovery.COMPONENT_RESTART  # an unpromoted replica has no work to fail over
         if component.name in self.running:
@@ -119,7 +121,7 @@ class LocalUnit:
 
     @property
     def config(self) -> Unit:
-        """The unit as the latest amf.conf that contains it describes it."""
+        """The unit's configuration. A unit that a reload has removed keeps its last configuration."""
         return self.env.unit
 
     @property
@@ -144,7 +146,11 @@ class LocalUnit:
 
     @property
     def mode(self) -> Mode:
-        """The node's mode, restricted by the unit's own failure, by maintenance and by a pending reload."""
+        """What this unit may do now. This is the node's mode, with two exceptions.
+
+        It is STOP while the unit's failure is being reported, and HOLD during maintenance or while a reload
+        holds the new unit back.
+        """
         if self.env.host.mode is Mode.STOP or self.failure:
             return Mode.STOP
         if self.is_in_maintenance or self.config.name in self.neighbours.new:
@@ -169,12 +175,12 @@ class LocalUnit:
 
     @property
     def has_controlled_running(self) -> bool:
-        """True if a component runs that AMF would have to stop."""
+        """True if a component that AMF starts and stops is running."""
         return any(one.name in self.running for one in self.components if self.controls(one))
 
     @property
     def is_busy(self) -> bool:
-        """True if a component runs that AMF would have to stop, or an SA-aware component may be active."""
+        """True if a component that AMF starts and stops is running, or an SA-aware one may be active."""
         return self.has_controlled_running or self.csis.may_be_active
 
     @property
@@ -194,7 +200,7 @@ class LocalUnit:
 
     @property
     def claim(self) -> RunningUnit | None:
-        """The unit's entry for a `NodeRunning` message, or None if it does nothing that could conflict."""
+        """The unit's entry for a `NodeRunning` message, or None if the unit is doing no work."""
         by_csis = self.config.is_sa_aware and not self.outdated
         if not self.is_busy or (by_csis and not self.csis.has_any):
             return None
@@ -229,9 +235,9 @@ class LocalUnit:
         )
 
     def may_continue_start(self, component: Component) -> bool:
-        """Return False if a start in progress should be cancelled.
+        """Return True if a start in progress should continue, and False if it should be cancelled.
 
-        An agent's start is never cancelled, because its stop action might find nothing to stop yet.
+        An OCF agent's start always continues, because its stop action might find nothing to stop yet.
         """
         if component.kind is Kind.AGENT:
             return True
@@ -240,7 +246,10 @@ class LocalUnit:
 
     @property
     def waits_for_conflict(self) -> bool:
-        """True if the unit must neither start nor confirm anything, as its instance may be running twice."""
+        """True if another node may be running one of this unit's instances.
+
+        The unit must then neither start components nor confirm assignments.
+        """
         table, number = self.env.host.table, self.config.number
         for instance, one in self.assignments.items():
             if one.done and one.may_be_active and table.conflicts(instance, number):
@@ -252,7 +261,8 @@ class LocalUnit:
             if table.is_contested(instance, number):
                 return True
             if self.is_only_stray and table.retained is not None:
-                return True  # a stuck stray here does not prove that the absent peer is idle
+                # A service that could not be stopped here does not prove that the absent peer runs nothing.
+                return True
         return False
 
     # Dependencies on other units of this node.
@@ -276,13 +286,13 @@ class LocalUnit:
 
     @property
     def lacks_dependency(self) -> bool:
-        """True if a local unit that this one runs `after` is assigned ACTIVE but is not available."""
+        """True if this unit runs `after` a local unit that is assigned ACTIVE but is not available yet."""
         needs = self.group.needs
         needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
         return bool(needs) and any(other.is_assigned_active and not other.is_available for other in needed)
 
     def is_any_proxied_running(self, names: Container[str]) -> bool:
-        """Return True if one of the named components runs in any local unit and its proxy can stop it."""
+        """Return True if any of the named components is running on this node under a proxy's control."""
         return any(
             one.name in names and one.name in other.running and other.proxied.controls(one)
             for other in self.neighbours.units.values()

@@ -18,7 +18,7 @@ DEPENDENCY_POLL_INTERVAL: Final = 0.05
 """Seconds between tests of whether the dependents of a unit or component have stopped."""
 
 PROMOTED_SUFFIX: Final = "+"
-"""Appended to the key under which the guard records a component, while that component is promoted."""
+"""The suffix that marks a component as promoted in the key that the guard stores for it."""
 
 _NODE_RECOVERIES: Final = (
     Recovery.NODE_SWITCHOVER, Recovery.NODE_FAILOVER, Recovery.NODE_FAILFAST, Recovery.CLUSTER_RESET,
@@ -30,11 +30,11 @@ class StartCancelled(Exception):
 
 
 class StopPostponed(Exception):
-    """Raised between stopping two components when the node has entered maintenance."""
+    """Raised to interrupt a sequence of stops, because the node has entered maintenance."""
 
 
 class UnitSteps:
-    """The steps of one unit. Calls `on_availability` when its dependents may start or have to stop."""
+    """The steps of one unit. Calls `on_availability` when dependent units may start or have to stop."""
 
     def __init__(self, unit: LocalUnit, reporter: UnitReporter, on_availability: Callable[[], None]) -> None:
         self._unit = unit
@@ -91,14 +91,17 @@ class UnitSteps:
             unit.enter(Activity.IDLE)
 
     def readopt(self, component: Component) -> Steps:
-        """Resume monitoring a component that an earlier daemon started."""
+        """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             if component.kind is Kind.AGENT:
                 yield from self._unit.agent.readopt(component)
             self._unit.checks.start(component)
 
     def _keep_across_restart(self, component: Component) -> None:
-        """Let a component survive a daemon restart, unless it is SA-aware and would lose its connection."""
+        """Tell the guard to keep a component running during a daemon restart.
+
+        SA-aware components are excluded, because they would lose their connection to the daemon.
+        """
         if not component.aware:
             suffix = PROMOTED_SUFFIX if component.name == self._unit.agent.promoted else ""
             self._env.host.programs.keep(component.name, component.key + suffix)
@@ -127,7 +130,10 @@ class UnitSteps:
             unit.checks.schedule(component)
 
     def demotion_before(self, component: Component) -> Steps | None:
-        """Return the demotion that must precede stopping a promoted replica or an address of its unit."""
+        """Return the step that demotes the unit's replica, if that must precede stopping `component`.
+
+        A promoted replica is demoted before it is stopped, and before any of the unit's addresses is removed.
+        """
         replica = self._unit.replica
         if replica is None or not self._unit.agent.promoted:
             return None
@@ -188,12 +194,12 @@ class UnitSteps:
     # Stopping.
 
     def stop_all(self) -> Steps:
-        """Stop the local units that depend on this one, then all its components."""
+        """Wait for the local units that depend on this unit to stop, then stop this unit's components."""
         yield from self._await_dependents()
         yield from self._stop_in_reverse(self._unit.components)
 
     def stop_from(self, first: Component) -> Steps:
-        """Stop a component and, in an ordered unit, all the components after it."""
+        """Stop the component `first`. If the unit is `in_order`, also stop all components after it."""
         if first.kind is Kind.MOUNT:
             yield from self._await_dependents()
         components = self._unit.components
@@ -249,7 +255,10 @@ class UnitSteps:
             raise StopPostponed
 
     def _stop_proxied_by(self, proxy: Component) -> Steps:
-        """Stop a proxy's components while it can still do so, and give those in other units time to stop."""
+        """Stop the components that a proxy manages, before the proxy itself is stopped.
+
+        Components in other units are stopped by those units, so this waits for them, up to a timeout.
+        """
         names = self._env.host.registry.proxied_by(proxy.name)
         yield from self._stop_in_reverse([one for one in self._unit.components if one.name in names])
         deadline = self._now + proxy.times.end

@@ -39,7 +39,7 @@ def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: As
     if role is not ACTIVE:
         _mark_inactive(table, instance, assignment)
     if not config.is_sa_aware:
-        # Such a unit runs only while it is active, or while its replica has any role.
+        # A unit that is not SA-aware runs only while it is active or, if it has a replica, has any role.
         runs = role is ACTIVE or (config.replica is not None and role is not NONE)
         table.units[unit].presence = Presence.INSTANTIATED if runs else Presence.UNINSTANTIATED
     if role is NONE:
@@ -55,14 +55,14 @@ def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: As
 
 
 def require_confirmations_again(table: Table) -> None:
-    """Wait for every host to confirm the unfinished assignments again, as snapshots omit confirmations."""
+    """Require all hosts to confirm unfinished assignments again. Snapshots omit partial confirmations."""
     for unit, instances in enumerate(table.unit_assignments):
         for assignment in instances.values():
             assignment.unconfirmed = set() if assignment.done else table.hosts(table.cluster.units[unit])
 
 
 def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None) -> None:
-    """Remove the assignments of a unit that has stopped: all of them, or those with serials `up_to`."""
+    """Remove a stopped unit's assignments. If `up_to` is given, keep those with higher serials."""
     for instance, assignment in list(table.unit_assignments[unit.number].items()):
         if up_to is not None and assignment.serial > up_to:
             continue

@@ -35,7 +35,7 @@ class Attribute(NamedTuple):
     """The latest value of an attribute."""
 
     value: str | None
-    """None marks a tombstone, which keeps a node that missed the deletion from restoring the value."""
+    """The value, or None for a tombstone. A tombstone stops other nodes from restoring a deleted value."""
     time: int
     """The time of the write in nanoseconds since 1970. It increases with every write of the key."""
 
@@ -48,7 +48,9 @@ class Attributes(dict[AttributeKey, Attribute]):
         return key in self or len(self) < ATTRIBUTES_MAX
 
     def put(self, key: AttributeKey, value: str | None, time: int, *, if_newer: bool = False) -> bool:
-        """Set or delete an attribute. With `if_newer`, keep a value that is at least as new and return False.
+        """Set an attribute, or delete it if `value` is None, and return True.
+
+        If `if_newer` is set and the stored value is at least as recent, change nothing and return False.
         """
         known = self.get(key)
         if known is not None and if_newer and known.time >= time:
@@ -79,7 +81,7 @@ class Attributes(dict[AttributeKey, Attribute]):
 
 
 def parse_score(score: str) -> int:
-    """Parse a score as Pacemaker does: it is clamped to INFINITY, and anything but a number is 0."""
+    """Parse a score as Pacemaker does: limit it to the range of INFINITY, and treat non-numbers as 0."""
     text = score.strip().upper()
     if text.lstrip("+-") == "INFINITY":
         return -INFINITY if text.startswith("-") else INFINITY

@@ -11,7 +11,7 @@ Assignments = Sequence[Mapping[int, Assignment]]
 
 
 def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
-    """Return, for each group, the groups that it depends on or that depend on it."""
+    """Map each group to the groups that it is tied to by `with` or `after`, in either direction."""
     found: dict[int, dict[int, None]] = {}
     for group in cluster.groups:
         for other in (*group.beside, *group.needs):
@@ -26,7 +26,7 @@ def colocation_depth(cluster: Cluster, group: Group) -> int:
 
 
 def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan) -> Iterator[str]:
-    """Yield the services that a group must run `with` and that are not planned to be active on a node."""
+    """Yield the services that a group must run `with` but that are not planned to be active on this node."""
     for number in group.beside:
         other = cluster.groups[number]
         planned = ((unit, role) for one in other.instances for unit, role in plan[one].items())
@@ -44,7 +44,7 @@ def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
 
 
 def waits_for_dependents(cluster: Cluster, group: Group, plan: Plan, assignments: Assignments) -> bool:
-    """Return True if a group has to stop, but a group that runs `after` it may still be active."""
+    """Return True if the group is due to stop but must wait for a group that runs `after` it."""
     instances = (one for other in cluster.groups if group.number in other.needs for one in other.instances)
     in_use = any(has.may_be_active for one in instances for has in assignments[one].values())
     return in_use and not stays_active(group, plan, assignments)

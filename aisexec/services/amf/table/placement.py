@@ -20,10 +20,10 @@ def place(
     before: Plan,
     scores: Mapping[int, int] | None = None,
 ) -> Plan:
-    """Return the plan for a group.
+    """Return the plan for a group: the intended role of each unit for each instance.
 
     `instances` are the unlocked instances and `units` the usable units, both in order of preference. `before`
-    is the previous plan. `scores` holds the units that may be promoted, or is None for a group without
+    is the previous plan. `scores` maps each promotable unit to its score, or is None for a group without
     replicas.
     """
     placement = _Placement(group, instances, units, before)
@@ -78,14 +78,14 @@ class _Placement:
         return min(free, key=lambda unit: (self.load[role][unit], self.rank[unit]), default=None)
 
     def ranked_by(self, *predicates: Callable[[int], bool]) -> list[int]:
-        """Return all units, sorted by whether they satisfy each predicate in turn, then by preference."""
+        """Return all units, sorted by each predicate in turn (matches first) and then by preference."""
         return sorted(
             self.units, key=lambda unit: ([not predicate(unit) for predicate in predicates], self.rank[unit])
         )
 
 
 def _two_n(placement: _Placement) -> Plan:
-    """Place a 2N group: the same units are active, and the same ones standby, for all instances."""
+    """Place a 2N group: all instances share the same active units and the same standby units."""
     had = {
         role: {unit for one in placement.before for unit in placement.previous(one, role)}
         for role in placement.load
@@ -99,7 +99,7 @@ def _two_n(placement: _Placement) -> Plan:
 
 
 def _with_replicas(placement: _Placement, scores: Mapping[int, int]) -> Plan:
-    """Place a group of replicas: active units stay, and the highest scores fill any vacancy."""
+    """Place a group of replicas: active units stay active, and the highest scores are promoted if needed."""
     several = placement.group.redundancy is Redundancy.N_WAY_ACTIVE
     most = (placement.group.active or len(placement.units)) if several else 1
     for instance in placement.instances:
@@ -202,7 +202,7 @@ def _n_plus_m(placement: _Placement) -> Plan:
 
 
 def _add_standbys(placement: _Placement, standbys: set[int], most: int) -> None:
-    """Give each active instance a standby among at most `most` units that are not active."""
+    """Give each active instance a standby, using no more than `most` of the units that are not active."""
     free = [unit for unit in placement.ranked_by(standbys.__contains__) if not placement.load[ACTIVE][unit]][
         :most
     ]
@@ -226,8 +226,7 @@ def _add_standbys(placement: _Placement, standbys: set[int], most: int) -> None:
 def _unit_counts(placement: _Placement) -> tuple[int, int]:
     """Return how many units of an N+M group should be active and how many standby.
 
-    If there are too few units for the configured numbers, every instance first gets an active unit, then a
-    standby.
+    If there are too few units for the configured numbers, active units take priority over standbys.
     """
     group, units, instances = placement.group, len(placement.units), len(placement.instances)
     least_active = -(-instances // placement.capacity(ACTIVE)) if instances else 0

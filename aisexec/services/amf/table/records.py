@@ -31,18 +31,21 @@ class Assignment:
 
     role: HaState
     serial: int
-    """The number that a confirmation must quote. Every change of role gets a new one."""
+    """The assignment's serial number, which confirmations must quote. It changes with every new role."""
     done: bool = False
     """True once every node that hosts the unit has confirmed the role."""
     may_be_active: bool = False
-    """True from an ACTIVE assignment until the unit confirms another role, fails or is released."""
+    """True if the unit may still be doing active work.
+
+    Set when ACTIVE is assigned. Cleared when the unit confirms another role, fails or is released.
+    """
     since: int = 0
     unconfirmed: set[int] = field(default_factory=set)
     """The nodes that have not yet confirmed the role."""
 
 
 class PendingStep(NamedTuple):
-    """The component, by index, that a unit is taking long to start or stop."""
+    """A slow start or stop that a unit is still working on. `component` is an index into its components."""
 
     component: int
     stopping: bool
@@ -69,10 +72,13 @@ class NodeState:
     """The state of a node that hosts units."""
 
     ready: bool = False
-    """True once the node has reported what it runs, so that the table covers everything on it."""
+    """True once the node has reported what it runs, so that the table lists all services on it."""
     fault: str = ""
     unleased: bool = False
-    """True from the end of maintenance until the node confirms that a lease binds its services again."""
+    """True if the node has left maintenance but has not yet confirmed that its lease is enforced again.
+
+    Until then its services may keep running indefinitely if the node is lost.
+    """
 
 
 class PreviousActive(NamedTuple):

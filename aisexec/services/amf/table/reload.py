@@ -17,8 +17,8 @@ from aisexec_ipc.layouts.amf import Entity
 def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """Return the table for a new configuration, matching entities by name.
 
-    New instances wait for removed ones only if every member's hello has arrived or the node is alone. Every
-    release must decide this alike, or the tables in a mixed cluster would diverge.
+    New instances are held back until removed ones have stopped, but only if every member's `Hello` has
+    arrived or this node is alone. All releases must use this same condition, or their tables would diverge.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes = old.attributes
@@ -48,7 +48,10 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
 
 
 def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
-    """Hold back new instances, which may be removed ones under new names or may run on a lost peer."""
+    """Keep new instances from starting while they may already be running.
+
+    A new instance may be a removed one under a new name, or may be running on a lost peer.
+    """
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
     nodes: set[int] = set()

@@ -58,7 +58,8 @@ def _schedule_group(table: Table, group: Group) -> None:
 def _is_candidate(table: Table, unit: Unit) -> bool:
     """Return True if placement may use the unit.
 
-    A unit on a lost node keeps its place while it may be active, so nothing moves until the node is released.
+    A unit on a lost node remains a candidate while it may be active. Its services therefore do not move until
+    the node is released.
     """
     assignments = table.unit_assignments[unit.number]
     if unit.nodeid and table.is_in_maintenance(unit.nodeid) and unit.nodeid in table.present:
@@ -70,7 +71,7 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
 
 
 def _issue_next(table: Table, group: Group, instance: int) -> None:
-    """Issue the assignments that move an instance towards its plan and need not wait for another unit."""
+    """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
     plan = {} if table.missing_dependencies(group) else table.plan[instance]
     current = table.assignments[instance]
     has_to_wait = waits_for_dependents(table.cluster, group, table.plan, table.assignments)
@@ -104,7 +105,7 @@ def _is_in_maintenance(table: Table, unit: int) -> bool:
 
 
 def _withdraw(table: Table, instance: int, unit: int, current: Assignment, planned: HaState) -> None:
-    """Quiesce an active unit that is no longer planned to be, or remove an assignment that is not planned."""
+    """Quiesce an active unit if the plan no longer has it active, or remove an unplanned assignment."""
     config = table.cluster.units[unit]
     has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
     if current.role is ACTIVE and planned is not ACTIVE:
@@ -124,7 +125,7 @@ def _handover_reason(table: Table, unit: Unit) -> str:
 
 
 def _complete_shutdowns(table: Table) -> None:
-    """Lock each entity that is shutting down once only standby assignments are left in it."""
+    """Change entities from SHUTTING_DOWN to LOCKED once they have only standby assignments left."""
     for key in [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]:
         if all(
             one.role is STANDBY

@@ -43,7 +43,10 @@ class Table:
     may_assign: bool = False
     """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
     retained: frozenset[int] | None = None
-    """The only instances that may run here while the other of two nodes is unaccounted for. None: all."""
+    """The only instances that this partition may run, or None if it may run all of them.
+
+    It is set in a two-node cluster while the absent peer may be running the other instances.
+    """
     phase: Phase = Phase.GATHERING
     last_serial: int = 0
     """The serial number of the latest assignment."""
@@ -52,7 +55,7 @@ class Table:
     admin: dict[tuple[Entity, int], Admin] = field(default_factory=dict)
     """The administrative state of every entity that is not unlocked."""
     admin_time: int = 0
-    """The time of the latest change to `admin` or `maintenance`, by the clock of the node that was asked."""
+    """The time of the latest change to `admin` or `maintenance`, by the requesting node's clock."""
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
     plan: Plan = field(default_factory=dict)
@@ -61,7 +64,7 @@ class Table:
     unit_assignments: list[dict[int, Assignment]] = field(default_factory=list)
     """The same objects as in `assignments`, by unit and then by instance."""
     orphans: dict[int, set[int]] = field(default_factory=dict)
-    """For each instance, the nodes on which a unit removed by a reload may still be active."""
+    """For each instance, the nodes on which it may still be active in a unit that a reload has removed."""
     previous_active: dict[int, PreviousActive] = field(default_factory=dict)
     """The last active unit of each instance that is being handed over."""
     handovers: dict[int, str] = field(default_factory=dict)
@@ -136,7 +139,7 @@ class Table:
         return {unit.nodeid} if unit.nodeid else set(self.units[unit.number].registered_on.values())
 
     def obstacles(self, unit: Unit, plan: Plan | None = None) -> Iterator[str]:
-        """Yield the reasons why a unit cannot be assigned work, under `plan` or else the current plan."""
+        """Yield the reasons why a unit cannot be assigned work. `plan` defaults to the current plan."""
         node, state = self.nodes.get(unit.nodeid), self.units[unit.number]
         if not unit.nodeid:
             pass
@@ -187,11 +190,14 @@ class Table:
         return [other for other, one in assignments if one.may_be_active and other != unit]
 
     def is_contested(self, instance: int, unit: int) -> bool:
-        """Return True if another unit may be active for the instance, or may still claim it at startup."""
+        """Return True if another unit may be active for the instance, or if cluster startup is unfinished.
+
+        During startup, a node that has not reported yet may still turn out to run the instance.
+        """
         return self.phase is not Phase.WORKING or bool(self.conflicts(instance, unit))
 
     def missing_dependencies(self, group: Group) -> list[str]:
-        """Return the services that a group starts `after` and that are not running or are about to stop."""
+        """Return the services that must run before this group (`after`) but are stopped or about to stop."""
         needed = (self.cluster.groups[number] for number in group.needs)
         return [other.label for other in needed if not stays_active(other, self.plan, self.assignments)]
 
@@ -218,7 +224,10 @@ class Table:
 
     @property
     def coordinator(self) -> int:
-        """The participating member with the lowest id. It sends the messages that timers and quorum cause."""
+        """The participating member with the lowest node id.
+
+        Only this node sends the cluster-wide messages that are triggered by timers and quorum changes.
+        """
         return min(self.present, default=0)
 
     def is_in_maintenance(self, nodeid: int) -> bool:
@@ -231,7 +240,7 @@ class Table:
 
     @property
     def unleased(self) -> set[int]:
-        """The nodes that have not confirmed their lease since maintenance ended."""
+        """The nodes that have left maintenance but have not yet confirmed that their lease is enforced."""
         return {nodeid for nodeid, node in self.nodes.items() if node.unleased}
 
     @property
@@ -247,7 +256,7 @@ class Table:
 
 
 def scopes(unit: Unit) -> tuple[tuple[Entity, int], ...]:
-    """Return the entities whose administrative state applies to a unit: cluster, node, group and itself."""
+    """Return the entities whose administrative state affects a unit: cluster, node, group and the unit."""
     return (
         (Entity.CLUSTER, 0), (Entity.NODE, unit.nodeid), (Entity.GROUP, unit.group),
         (Entity.UNIT, unit.number),
@@ -261,5 +270,8 @@ def has_single_active(group: Group) -> bool:
 
 
 def is_adoptable(group: Group) -> bool:
-    """Return True if the group has one instance, so that it is clear what a running unit is serving."""
+    """Return True if a unit of this group that is found running can be adopted.
+
+    The group must have exactly one instance; otherwise it is unknown which one the unit is serving.
+    """
     return len(group.instances) == 1

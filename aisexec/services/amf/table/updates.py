@@ -36,7 +36,7 @@ from aisexec_ipc.layouts.amf import Admin, Entity, Presence
 
 
 def enter_phase(table: Table, phase: Phase) -> None:
-    """Advance the startup to at least `phase`, and on to WORKING once all SA-aware units are running."""
+    """Advance cluster startup to at least `phase`. Continue to WORKING once all SA-aware units run."""
     if phase > table.phase:
         table.phase = phase
         table.mark_all_units()
@@ -76,7 +76,10 @@ def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
 
 
 def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
-    """Record that exactly these units run on a node. Those that conflict with an active unit must stop."""
+    """Record that a node runs these units and no others.
+
+    A unit is told to stop if another unit may already be active for its instance.
+    """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
     set_node_idle(table, nodeid, time, "daemon restarted")
@@ -94,7 +97,8 @@ def _adopt_unit(
 ) -> None:
     unit, standby, complete = running
     conflicts = table.conflicts(instance, unit)
-    # At startup no node has acted on its claim yet, so a complete unit may displace incomplete ones.
+    # During startup no node has acted on its report yet, so a fully running unit may displace partly running
+    # ones.
     displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
     if displaces and complete and not standby:
         while conflicts:
@@ -102,7 +106,7 @@ def _adopt_unit(
     if not standby and (instance in table.orphans or conflicts):
         _stop_conflicting(table, instance, unit)
         return
-    # A standby gives no right to run the instance: the absent peer is presumably active for it.
+    # Running a standby does not entitle this partition to the instance: the absent peer is presumably active.
     if table.retained is not None and not standby:
         table.retained |= {instance}
     table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
@@ -112,14 +116,14 @@ def _adopt_unit(
 
 
 def _stop_conflicting(table: Table, instance: int, unit: int) -> None:
-    """Tell a unit to stop, and keep other units from starting until it has."""
+    """Tell a unit to stop, and keep other units from becoming active until it has stopped."""
     table.plan[instance].pop(unit, None)
     issue(table, instance, unit, QUIESCED)
     table.assignments[instance][unit].may_be_active = True
 
 
 def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
-    """Record that no unit of an earlier amf.conf is active for the instance on this node."""
+    """Record that a node no longer runs the instance in any unit that a reload has removed."""
     if instance not in table.orphans:
         return
     table.orphans[instance].discard(nodeid)
@@ -129,14 +133,14 @@ def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
 
 
 def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
-    """Bar a node from assignments until it is repaired. An empty reason repairs it."""
+    """Mark a node as failed, so that it gets no assignments. An empty `reason` clears the mark."""
     if nodeid in table.nodes:
         table.nodes[nodeid].fault = reason
         table.mark_all_groups()
 
 
 def retain_active(table: Table) -> None:
-    """Restrict this partition to the instances that may be active in it now."""
+    """Restrict this partition to the instances that may already be active on its own nodes."""
     if table.retained is None:
         table.retained = frozenset(
             instance
@@ -147,7 +151,7 @@ def retain_active(table: Table) -> None:
 
 
 def lift_retention(table: Table) -> None:
-    """Let this partition run every instance, because no other partition can run any."""
+    """Allow this partition to run all instances again. Called once no other partition can run any."""
     if table.retained is not None:
         table.mark_all_units()
     table.retained = None
@@ -217,7 +221,7 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
 
 
 def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) -> None:
-    """Set or clear a unit's fault. Errors of components that AMF starts are left to the runner."""
+    """Set or clear a unit's fault. Only external components set one; the runner handles the others."""
     unit, state = table.cluster.units[report.unit], table.units[report.unit]
     component = unit.components[report.component]
     if isinstance(report, ErrorCleared):
@@ -238,7 +242,7 @@ def repair_unit(table: Table, unit: int) -> None:
 
 
 def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
-    """Set or delete a node attribute, and reschedule the replicas whose promotion score it may be."""
+    """Set or delete a node attribute. Reschedule the node's replicas, as it may be a promotion score."""
     if table.attributes.put(key, value, time, if_newer=if_newer) and not key.persistent:
         for unit in table.cluster.units:
             if unit.nodeid == key.nodeid and unit.replica is not None:
@@ -259,9 +263,10 @@ def set_admin_state(table: Table, target: EntityRef, state: Admin) -> None:
 
 
 def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) -> None:
-    """Put exactly these nodes in maintenance. Nodes that leave it count as unleased until they confirm.
+    """Set the nodes that are in maintenance to `nodes`.
 
-    `restored` means that the setting comes from a state file, which itself lists the unleased nodes.
+    A node that leaves maintenance is marked `unleased` until it confirms that its lease is enforced again.
+    `restored` means that `nodes` comes from a state file, which already records the nodes with that mark.
     """
     unknown = not restored and table.phase is Phase.GATHERING
     if table.maintenance - nodes:
