@@ -138,8 +138,8 @@ def _sort(groups: Iterable[Group]) -> tuple[Candidates, Candidates, dict[Checkpo
                 change = max(head.quorate_change, known.quorate_change if known else NEVER)
                 tombstones[head.id] = Tombstone(head.id, unlinked, head.last_update, merged(versions), change)
             else:
-                place = live if head.replaced_by == NO_CHECKPOINT else fallbacks
-                place.setdefault(head.id, []).append(_Candidate(head, nodes, head.quorate_change))
+                target = live if head.replaced_by == NO_CHECKPOINT else fallbacks
+                target.setdefault(head.id, []).append(_Candidate(head, nodes, head.quorate_change))
     return live, fallbacks, tombstones
 
 

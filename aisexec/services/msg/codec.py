@@ -247,7 +247,7 @@ class MsgContent(NamedTuple):
     """The wire layout of a `Content`. It is followed by the queued message, which has `size` bytes."""
 
     queue_serial: U64
-    place: U64
+    position: U64
     queue_nodeid: U32
     priority: U32
     size: U32
@@ -283,8 +283,8 @@ def _removals(message: bytes) -> Iterator[m.Removal]:
 
 def pack_contents(contents: m.Contents) -> bytes:
     body = b"".join(
-        MSG_CONTENT.pack(MsgContent(queue.serial, place, queue.nodeid, priority, len(stored))) + stored
-        for queue, priority, place, stored in contents.contents
+        MSG_CONTENT.pack(MsgContent(queue.serial, position, queue.nodeid, priority, len(stored))) + stored
+        for queue, priority, position, stored in contents.contents
     )
     header = _header(Function.CONTENTS, MSG_CONTENTS.size + len(body))
     return MSG_CONTENTS.pack(MsgContents(header, contents.ring_seq)) + body
@@ -303,7 +303,7 @@ def _contents(message: bytes) -> Iterator[m.Content]:
         if head.size < MSG_STORED.size or head.priority >= PRIORITIES:
             raise BadMessageError(f"CONTENTS has an invalid size {head.size} or priority {head.priority}")
         queue = Key(head.queue_nodeid, head.queue_serial)
-        yield m.Content(queue, head.priority, head.place, payload(message, at, head.size))
+        yield m.Content(queue, head.priority, head.position, payload(message, at, head.size))
         at += head.size
 
 

@@ -37,10 +37,10 @@ class Group:
 
     def remove(self, queue: Queue) -> None:
         """Remove a member queue. The round robin continues in the same order without it."""
-        place = list(self.members).index(queue.key)
+        index = list(self.members).index(queue.key)
         del self.members[queue.key]
         queue.groups.discard(self.name)
-        if place < self.next:
+        if index < self.next:
             self.next -= 1
         if self.next >= len(self.members):
             self.next = 0

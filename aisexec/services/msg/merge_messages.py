@@ -140,7 +140,7 @@ class MessageMerge:
         self, partition: Partition, key: Key, priority: int, chunks: Sequence[bytes], queue: Queue
     ) -> Iterator[None]:
         """Append a partition's messages, except duplicates and those that another partition has removed."""
-        area, readers, places = queue.areas[priority], self._readers(partition, key), list[int]()
+        area, readers, positions = queue.areas[priority], self._readers(partition, key), list[int]()
         name = self._known_as.get(key, key)
         for chunk in chunks:
             for head in cut(chunk):
@@ -160,7 +160,7 @@ class MessageMerge:
                 if len(having) < len(self._partitions):
                     self.lacking.update(set(range(len(self._partitions))).difference(having))
                     if self._is_donor and self._partitions[having[0]] is self._own:
-                        places.append(len(area.messages))
+                        positions.append(len(area.messages))
                 if size & ABSENT:
                     self._unsorted[queue.key, priority] = area
                 content = self._contents.get(ident)
@@ -168,8 +168,8 @@ class MessageMerge:
                 area.messages.append(content or HEAD.pack(serial, nodeid, size & ~ABSENT))
                 area.used += size & SIZE
             yield
-        if places:
-            self.to_send.append(Missing(queue.key, priority, places))
+        if positions:
+            self.to_send.append(Missing(queue.key, priority, positions))
 
     def _sort(self, queue: Key, priority: int, area: Area) -> None:
         """Restore each sender's message order in a priority area, by swapping only that sender's messages.
@@ -178,12 +178,14 @@ class MessageMerge:
         """
         items = list(area.messages)
         by_node: dict[int, list[tuple[int, int]]] = {}
-        for place, item in enumerate(items):
+        for position, item in enumerate(items):
             serial, nodeid, _ = HEAD.unpack(head_of(item))
-            by_node.setdefault(nodeid, []).append((serial, place))
+            by_node.setdefault(nodeid, []).append((serial, position))
         pairs = (pair for some in by_node.values() for pair in zip(sorted(some), some, strict=True))
         moved = {old: new for (_, old), (_, new) in pairs}
         area.messages = deque(items[old] for old in sorted(moved, key=moved.__getitem__))
-        for index, (key, its_priority, places) in enumerate(self.to_send):
+        for index, (key, its_priority, positions) in enumerate(self.to_send):
             if (key, its_priority) == (queue, priority):
-                self.to_send[index] = Missing(queue, priority, sorted(moved[place] for place in places))
+                self.to_send[index] = Missing(
+                    queue, priority, sorted(moved[position] for position in positions)
+                )

@@ -170,7 +170,7 @@ class Content(NamedTuple):
 
     queue: Key
     priority: int
-    place: int
+    position: int
     stored: bytes
 
 

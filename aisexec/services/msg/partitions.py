@@ -137,8 +137,8 @@ class Partition:
     def discard_queues(self, queues: Iterable[Key]) -> None:
         """Drop this partition's messages in these queues. The queues stay open for their clients."""
         self.discarded.update(queues)
-        for place in [place for place in self.messages if place[0] in self.discarded]:
-            heads = map(HEAD.unpack, cut(self.messages.pop(place)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
+        for area_key in [area_key for area_key in self.messages if area_key[0] in self.discarded]:
+            heads = map(HEAD.unpack, cut(self.messages.pop(area_key)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
             self.discarded_messages += (Key(node, serial) for serial, node, size in heads if not size & COPY)
 
     def has_applied(self, nodeid: int, serial: int) -> bool:

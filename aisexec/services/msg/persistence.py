@@ -46,13 +46,13 @@ class Waiting(NamedTuple):
 class WrittenArea:
     """The messages of one queue and priority, as last written to the journal."""
 
-    __slots__ = ("first", "items", "place")
+    __slots__ = ("first", "items", "queue_position")
 
-    def __init__(self, first: int = 0, items: Iterable[bytes] = (), place: int = 0) -> None:
+    def __init__(self, first: int = 0, items: Iterable[bytes] = (), queue_position: int = 0) -> None:
         self.first = first
         """Journal record number of the first message."""
         self.items = deque(items)
-        self.place = place
+        self.queue_position = queue_position
         """Position of the first message in the queue."""
 
 
@@ -245,13 +245,13 @@ class Persistence(BasePersistence):
         """Write a priority area's changes to the journal: delete read messages and append new ones."""
         journal = self._service.journal
         assert journal is not None
-        while written.items and written.place < area.first:
+        while written.items and written.queue_position < area.first:
             written.items.popleft()
             journal.delete(message_key(queue, priority, written.first))
             written.first += 1
-            written.place += 1
+            written.queue_position += 1
         if not written.items:
-            written.place = area.first
+            written.queue_position = area.first
         for index in range(len(written.items) - len(area.messages), 0):
             number = written.first + len(written.items)
             written.items.append(area.messages[index])

@@ -51,33 +51,33 @@ class Reader:
     def first(self) -> tuple[int, bytes]:
         """Return the priority and content of the next message. The content is b"" if none is available."""
         for priority, area in enumerate(self.queue.areas):
-            place = max(self.next[priority], area.first)
-            if place < area.end:
-                return priority, content_of(area.messages[place - area.first])
+            position = max(self.next[priority], area.first)
+            if position < area.end:
+                return priority, content_of(area.messages[position - area.first])
         return 0, b""
 
     def advance(self, priority: int) -> int:
         """Advance past the next message of this priority, and return its position."""
-        place = max(self.next[priority], self.queue.areas[priority].first)
-        self.next[priority] = place + 1
-        return place
+        position = max(self.next[priority], self.queue.areas[priority].first)
+        self.next[priority] = position + 1
+        return position
 
     @property
     def unread(self) -> int:
         """The number of messages that this reader has not taken yet."""
-        places = zip(self.next, self.queue.areas, strict=True)
-        return sum(area.end - max(place, area.first) for place, area in places)
+        positions = zip(self.next, self.queue.areas, strict=True)
+        return sum(area.end - max(position, area.first) for position, area in positions)
 
     @property
     def is_ahead(self) -> bool:
         """True if the client has read messages that have not yet been removed from the replicated queue."""
-        return any(area.first < place for place, area in zip(self.next, self.queue.areas, strict=True))
+        return any(area.first < position for position, area in zip(self.next, self.queue.areas, strict=True))
 
     @property
     def is_far_ahead(self) -> bool:
         """True if so many read messages still await removal that senders could find the queue full."""
-        for area, place in zip(self.queue.areas, self.next, strict=True):
-            taken = place - area.first
+        for area, position in zip(self.queue.areas, self.next, strict=True):
+            taken = position - area.first
             if taken > 0 and (2 * area.used > area.size or taken > REMOVAL_BATCH):
                 return True
         return False
@@ -88,7 +88,7 @@ class HeldResponse(NamedTuple):
 
     reader: Reader
     priority: int
-    place: int
+    position: int
     client: int
     room: int
     stored: bytes
@@ -100,7 +100,7 @@ class HeldResponse(NamedTuple):
     read_elsewhere: bool = False
     """True if a client in another partition has read the message."""
     removed_earlier: bool = False
-    """True if the message was removed before the last synchronisation, so that `place` is no longer valid."""
+    """True if the message was removed before the last synchronisation, which invalidated `position`."""
 
     @property
     def request(self) -> int:
@@ -110,5 +110,5 @@ class HeldResponse(NamedTuple):
     @property
     def is_removed(self) -> bool:
         """True if the message has left the queue and no other client has read it."""
-        left = self.removed_earlier or self.place < self.reader.queue.areas[self.priority].first
+        left = self.removed_earlier or self.position < self.reader.queue.areas[self.priority].first
         return left and not self.read_elsewhere

@@ -175,9 +175,9 @@ class Reading:
             message = MSG_STORED.unpack(stored).message
             self._context.respond(client, received(request, CsError.NO_SPACE, message=message))
             return True
-        place = self._advance(reader, priority)
+        position = self._advance(reader, priority)
         if self.removes_first:
-            held = HeldResponse(reader, priority, place, client, room, stored, until, ticket)
+            held = HeldResponse(reader, priority, position, client, room, stored, until, ticket)
             self._held[self.send_removals()] = held
             return True
         self._context.respond(client, received(request, CsError.OK, stored=stored))
@@ -316,7 +316,7 @@ class Reading:
         """At a membership change, rewind the readers so that held but unremoved messages are read again."""
         for held in self._held.values():
             if not held.is_removed:
-                held.reader.next[held.priority] = min(held.place, held.reader.next[held.priority])
+                held.reader.next[held.priority] = min(held.position, held.reader.next[held.priority])
 
     def mark_read_elsewhere(self, was_read: Callable[[Key, bytes, Key], bool]) -> None:
         """Mark the held responses whose message was also read in another partition, as `was_read` reports."""

@@ -61,12 +61,12 @@ def load_queues(entries: Mapping[bytes, Buffer]) -> Iterator[tuple[Queue, list[i
         else:
             queues[parsed] = _load_head(parsed, bytes(value))
     firsts = {key: [0] * len(queue.areas) for key, queue in queues.items()}
-    for place, item in sorted(messages, key=lambda one: one[0]):
-        queue = queues.get(place.queue)
+    for record, item in sorted(messages, key=lambda one: one[0]):
+        queue = queues.get(record.queue)
         if queue is not None:
-            area = queue.areas[place.priority]
+            area = queue.areas[record.priority]
             if not area.messages:
-                firsts[place.queue][place.priority] = place.number
+                firsts[record.queue][record.priority] = record.number
             area.messages.append(item)
             area.used += size_of(item)
     for queue in queues.values():

@@ -367,13 +367,13 @@ class Table:
             if (before := some[:-1] if nodeid in present else some)
         }
 
-    def fill(self, queue: Key, priority: int, place: int, stored: bytes) -> None:
+    def fill(self, queue: Key, priority: int, position: int, stored: bytes) -> None:
         """Store a transferred message at its position, if that position still holds a placeholder."""
         known = self.queues.get(queue)
         if known is None:
             return
         area = known.areas[priority]
-        index = place - area.first
+        index = position - area.first
         if 0 <= index < len(area.messages) and not content_of(area.messages[index]):
             area.messages[index] = stored
             self.absent -= 1

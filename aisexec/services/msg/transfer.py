@@ -20,7 +20,7 @@ class Missing(NamedTuple):
 
     queue: Key
     priority: int
-    places: Sequence[int]
+    positions: Sequence[int]
 
 
 class Transfer(PartSender):
@@ -38,16 +38,16 @@ class Transfer(PartSender):
         self.enqueue(_parts(self._contents(missing), ring_seq))
 
     def _contents(self, missing: Iterable[Missing]) -> Iterator[Content]:
-        for key, priority, places in missing:
-            for place in places:
+        for key, priority, positions in missing:
+            for position in positions:
                 queue = self._table.queues.get(key)
                 if queue is None:
                     break
                 area = queue.areas[priority]
-                if area.first <= place < area.end and (
-                    stored := content_of(area.messages[place - area.first])
+                if area.first <= position < area.end and (
+                    stored := content_of(area.messages[position - area.first])
                 ):
-                    yield Content(key, priority, place, stored)
+                    yield Content(key, priority, position, stored)
 
 
 def _parts(contents: Iterator[Content], ring_seq: int) -> Iterator[Sequence[bytes]]:
