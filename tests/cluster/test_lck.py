@@ -328,9 +328,9 @@ def test_first_node_to_arrive_runs_the_next_minutes_job(
 def test_exit_status_and_signals_pass_through(ring: Cluster) -> None:
     assert run(ring[1], "run", "s", "--", "sh", "-c", "exit 7").wait(TIMEOUT) == 7
     assert run(ring[1], "run", "s", "--", "/does/not/exist").wait(TIMEOUT) == 127
-    job = run(ring[1], "run", "s", "--", "sleep", "60")
-    with connect(ring[2]) as two:
-        wait_for(lambda: bool(list(two.taken())))
+    job = run(ring[1], "run", "s", "--", "sh", "-c", "echo started; exec sleep 60")
+    assert job.stdout is not None
+    assert job.stdout.readline() == "started\n"
     job.terminate()
     assert job.wait(TIMEOUT) == 128 + 15
     assert run(ring[1], "release", "s", "1", str(os.getpid())).wait(TIMEOUT) == 1
