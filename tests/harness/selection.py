@@ -48,6 +48,7 @@ class Long(NamedTuple):
 
 LONG = (
     # Measurements of time, CPU use or memory.
+    Long("tests/cluster/test_ckpt_joining.py"),
     Long("tests/cluster/test_idle.py"),
     Long("tests/cluster/test_limits_clients.py", "thousand|1400|iteration"),
     Long("tests/cluster/test_limits_network.py", "old_|hold_cancels|_messages|joins"),
@@ -55,15 +56,20 @@ LONG = (
     Long("tests/cluster/test_rehearsed.py"),
     # Tests that wait for many timeouts, of features that shorter tests also cover.
     Long("tests/cluster/test_chaos.py"),
+    Long("tests/cluster/test_hostile_datagrams.py", "malformed"),
+    Long("tests/cluster/test_order.py", "breaks"),
+    Long("tests/cluster/test_power_cut.py", "ran_alone"),
     Long("tests/cluster/test_restarts.py", "maintenance"),
     Long("tests/cluster/test_upgrade.py", "outdated"),
-    Long("tests/peer/test_knet.py", r"\[ssa-passive\]"),
-    Long("tests/fuzz/test_targets.py", r"\[totem_(operational|recovery)\]"),
+    Long("tests/peer/test_knet.py", r"\[ssa-passive\]|icmp|switched_on|drops_long"),
+    Long("tests/peer/test_mixed_ring.py", "aas-udp-"),
+    Long("tests/fuzz/test_targets.py", r"\[totem_(operational|recovery)\]|generated_inputs"),
     # Matrices.
     Long("tests/cluster/test_boot.py", keep_first=True),
     Long("tests/sim/test_amf*.py", keep_first=True),
     Long("tests/sim/test_connectivity.py", keep_first=True),
     Long("tests/sim/test_rehearsal.py", keep_first=True),
+    Long("tests/sim/test_seeds.py", keep_first=True),
 )
 """With the further seeds, these are the tests of `make test-long`."""
 
