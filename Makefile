@@ -44,7 +44,7 @@ library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h liba
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
 # Tests with real nodes mostly wait, so there are more workers than cores: see tests/harness/scheduling.py.
-WORKERS ?= 6
+WORKERS ?= 5
 parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
 
 demo: bootstrap-demo $(VENV)/.stamp

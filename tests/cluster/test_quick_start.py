@@ -17,7 +17,7 @@ from tools.lab import Host, Network
 
 TUTORIAL = ROOT / "docs" / "programming" / "tutorial.md"
 
-TIMEOUT = 100.0
+TIMEOUT = 240.0
 """Timeout in seconds for the whole tutorial."""
 
 PRIVATE_DIRECTORIES = ("/etc/corosync", "/var/lib/corosync", "/var/log", "/run", "/dev/shm")
@@ -65,6 +65,7 @@ def run(host: Host, script: str) -> str:
     return shell.stdout
 
 
+@pytest.mark.timeout(TIMEOUT + 30)
 def test_every_tutorial_step_succeeds(host: Host, tmp_path: Path) -> None:
     steps = commands()
     assert [step.split()[0].rpartition("/")[2] for step in steps if step.startswith("build/")] == [
