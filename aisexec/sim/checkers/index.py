@@ -41,8 +41,8 @@ Message = tuple[int, int]
 class Ring(NamedTuple):
     """The identity of a regular configuration.
 
-    A representative that has lost its state directory may reuse a ring id. `disk` distinguishes such rings:
-    it counts how often the representative had lost its directory.
+    A representative that has lost its state directory, or the last writes to it, may reuse a ring id. `disk`
+    distinguishes such rings: it counts the representative's losses.
     """
 
     id: RingId
@@ -179,7 +179,10 @@ def _make(history: History) -> Index:
                 del sent[record.incarnation[0], record.message]
         elif isinstance(record, Stored):
             numbers.append(record)
-            disks.stored(record.incarnation[0], record.ring_seq)
+            if record.is_rewound:
+                disks.lost(record.incarnation[0])
+            else:
+                disks.stored(record.incarnation[0], record.ring_seq)
         elif isinstance(record, Sizes):
             made.sizes.append(record)
         elif isinstance(record, Transitional):

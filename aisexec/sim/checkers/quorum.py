@@ -1,6 +1,6 @@
 """Check that at most one partition has quorum, and that the members of a ring agree on it.
 
-Each simulated node has one vote and all votes are expected, so any two quorate views must share a member.
+All votes are expected, so any two quorate views must share a member.
 
 With wait_for_all, members may disagree, as in corosync. A formerly quorate node whose synchronisation in a
 ring of its own was interrupted still reports quorum in its last message about the old ring. The others then

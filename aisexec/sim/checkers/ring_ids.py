@@ -1,7 +1,8 @@
 """Check that no ring id is reused, even after a restart (Totem's stable storage).
 
 A ring's sequence number is persisted before the ring is installed, and it increases across a node's
-incarnations. A node that has lost its state directory must not reuse an id as representative either.
+incarnations. A node that has lost its state directory must not reuse an id as representative either. Only
+a power cut that takes back the representative's last writes of the number allows reuse.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     disks: dict[int, _Disk] = {}
+    rewinds: list[Stored] = []
     for record in index(history).numbers:
         nodeid = record.incarnation[0]
         disk = disks.setdefault(nodeid, _Disk())
@@ -35,20 +37,26 @@ def check(history: History) -> None:
                 disks[nodeid] = _Disk()
         elif isinstance(record, Started):
             _check_start(record, disk)
+        elif isinstance(record, Stored) and record.is_rewound:
+            disk.stored, disk.installed = record, None
+            rewinds.append(record)
         elif isinstance(record, Stored):
             _check_stored(record, disk)
             disk.stored = record
         else:
             _check_installed(record, disk)
             disk.installed = record
-    _check_reuse(index(history).rings)
+    _check_reuse(index(history).rings, rewinds)
 
 
-def _check_reuse(rings: Mapping[Ring, Sequence[Tenure]]) -> None:
+def _check_reuse(rings: Mapping[Ring, Sequence[Tenure]], rewinds: Sequence[Stored]) -> None:
     known: dict[RingId, Ring] = {}
     for ring, tenures in rings.items():
         other = known.setdefault(ring.id, ring)
-        if other != ring:
+        if other != ring and not any(
+            one.incarnation[0] == ring.id.rep and one.ring_seq < ring.id.seq and one.at <= tenures[0].at
+            for one in rewinds
+        ):
             both = rings[other][0], tenures[0]
             descriptions = (
                 f"{name(one.incarnation)} at {one.at:.6f} with {list(one.members)}" for one in both

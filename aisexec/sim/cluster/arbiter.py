@@ -34,6 +34,8 @@ class Arbiter:
         self._voting: dict[int, float] = {}
         """For each node, the time until which it may still vote unless it releases the vote."""
         self._cut_off: dict[int, float] = {}
+        self.voted_for: set[Ring] = set()
+        """The rings that have had the vote."""
 
     def cut_off(self, nodeid: int, until: float) -> None:
         """Disconnect a node's device from the arbiter until the given time."""
@@ -60,4 +62,5 @@ class Arbiter:
         if any(until > now for node, until in self._voting.items() if alive.get(node) != ring):
             return None
         self._voting[nodeid] = now + self.SILENCE
+        self.voted_for.add(ring)
         return True

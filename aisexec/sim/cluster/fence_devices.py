@@ -28,11 +28,14 @@ class FenceDevices:
 
     def __init__(self, nodes: Mapping[int, Node], names: tuple[Named, ...]) -> None:
         self._nodes = nodes
-        self._names = {node.name: node.nodeid for node in names}
+        self._names = {name: nodeid for nodeid in nodes for name in (str(nodeid), f"node{nodeid}")}
+        self._names |= {node.name: node.nodeid for node in names}
         self.delay = 0.2
         """The seconds that a fence command takes."""
         self.fails = self.lies = False
         """With `fails`, commands fail. With `lies`, they report success and leave the node powered on."""
+        self.was_broken = False
+        """True if a plan has ever set `fails` or `lies`."""
         self.switched: list[tuple[str, str]] = []
         """The node name and action of each power command so far."""
 

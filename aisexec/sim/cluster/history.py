@@ -7,11 +7,11 @@ node begins a new incarnation, which knows only what the previous one persisted.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from aisexec.icmap import Value
+from aisexec.icmap import Value, text
 from aisexec.totem.types import RingId
 
 Incarnation = tuple[int, int]
@@ -144,6 +144,8 @@ class Stored(NamedTuple):
     at: float
     incarnation: Incarnation
     ring_seq: int
+    is_rewound: bool = False
+    """True if a power cut has brought back this older number."""
 
 
 class TokenHeld(NamedTuple):
@@ -385,6 +387,16 @@ class History:
     """The services' configuration keys, which are the same on all nodes."""
     votes: Any = None
     """The quorum configuration, a Votes of aisexec.sim.plans.plan."""
+    weights: Mapping[int, int] = field(default_factory=dict)
+    """The votes of each node in the nodelist."""
+    corosync: frozenset[int] = frozenset()
+    """The nodes that run corosync."""
+    voted_for: Set[tuple[int, int]] = frozenset()
+    """The rings that have had the quorum device's vote, as representative and sequence number."""
+    takeover_time: float = 0.0
+    """The seconds after a ring has formed by which the longest lease of any absent node has expired."""
+    fences_broken: bool = False
+    """True if the plan made fence devices fail or lie."""
     alive: tuple[int, ...] = ()
     """The nodes that are running at the end."""
     disks_lost: set[int] = field(default_factory=set)
@@ -409,6 +421,20 @@ class History:
         """True if the quorum settings prevent a partition from taking over what another may still hold."""
         votes = self.votes
         return votes is None or bool(votes.provider and not (votes.two_node and votes.takeover))
+
+    @property
+    def has_fence(self) -> bool:
+        return self.keys.get("amf.fence", text("")) != text("")
+
+    @property
+    def requires_fence(self) -> bool:
+        """True if nothing may be taken over from a lost node before it is fenced."""
+        return self.has_fence and self.keys.get("amf.fence_required") != text("no")
+
+    @property
+    def promises_one_holder(self) -> bool:
+        """False without a quorum provider, and with `two_node_takeover` but no fence."""
+        return self.has_exclusive_takeover or bool(self.votes.provider and self.requires_fence)
 
     def incarnations(self) -> dict[Incarnation, list[Record]]:
         """Return the records of each incarnation, in order."""

@@ -20,6 +20,9 @@ def host_name(nodeid: int) -> str:
 class SimulatedMachine(NoMachine):
     """A simulated host. Its wall clock drifts with its monotonic clock and can be stepped."""
 
+    has_new_disk = False
+    """True if the daemon started without a ring id file."""
+
     def __init__(self, nodeid: int, zero: float) -> None:
         """Create a host whose monotonic clock reads `zero` at the start of the run."""
         super().__init__()

@@ -8,6 +8,7 @@ from functools import partial
 from typing import cast
 
 from aisexec.diagnostics._timing import Timing
+from aisexec.icmap import u32
 from aisexec.node.effects import ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.durable.engine import Durable
@@ -29,6 +30,7 @@ from aisexec.sim.cluster.history import (
 )
 from aisexec.sim.cluster.machine import SimulatedMachine
 from aisexec.sim.cluster.programs import SimulatedPrograms
+from aisexec.sim.cluster.releases import AISEXEC_SERVICES, CorosyncExecutive, without_services
 from aisexec.sim.cluster.sizes import sizes
 from aisexec.sim.cluster.token_watch import TokenWatch
 from aisexec.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
@@ -36,6 +38,7 @@ from aisexec.sim.cluster.world import World
 from aisexec.sim.programs.device import QuorumDevice
 from aisexec.sim.programs.program import Program
 from aisexec.totem.core import State
+from aisexec.totem.limits import RING_SEQ_SKIP
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
@@ -84,8 +87,14 @@ class Node:
         self.settings = settings
         self.file: Settings | None = settings
         """The settings in the node's configuration file, or None if the file is invalid."""
-        self._planned = settings
+        self._planned = self._usual = settings
         self.options = options
+        self.is_corosync = False
+        self.missing_services: frozenset[int] = frozenset()
+        """The ids of the services that the node's next incarnation leaves out."""
+        self._ring_seqs: list[int] = []
+        """The numbers that were written to the ring id file, oldest first."""
+        self._is_rewound = False
         self.links: Links | None = None
         """The link status, if the transport provides one."""
         self.incarnation: Incarnation = (nodeid, -1)
@@ -147,20 +156,33 @@ class Node:
         if self.up:
             self._starts_again = self.leaving
             return
+        self.resume()
         self.incarnation = (self.nodeid, self.incarnation[1] + 1)
         self.up, self.paused, self.powered = True, False, True
         self.leaving = self._starts_again = False
         self.clients.on_node_start()
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
-        if not self.disk.ring_seq:
-            self._store_ring_seq(self.world.begin_ring_seq())
-        self.executive = WatchedExecutive(self, self.settings, self.disk.ring_seq, self.options)
+        self.machine.has_new_disk = not self.disk.ring_seq
+        self._load_ring_seq()
+        kind = CorosyncExecutive if self.is_corosync else WatchedExecutive
+        with without_services(AISEXEC_SERVICES if self.is_corosync else self.missing_services):
+            self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
         self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
         self._make_process()
         self.guard.on_executive_started()
         self.process.do(self.runner.start)
         self._start_device()
+
+    def _load_ring_seq(self) -> None:
+        """Create the ring id file, or skip the numbers that a power cut took back, like aisexec.host.state.
+        """
+        if not self.disk.ring_seq:
+            self._ring_seqs = []
+            self._store_ring_seq(self.world.begin_ring_seq())
+        elif self._is_rewound and self.options.quorum.device is None and self.disk.read().segments:
+            self._store_ring_seq(self.disk.ring_seq + RING_SEQ_SKIP)
+        self._is_rewound = False
 
     def _make_process(self) -> None:
         process = Process(self.world, self._clock, self._receive)
@@ -239,8 +261,13 @@ class Node:
         if self._starts_again:
             self.start()
 
-    def power_off(self) -> None:
-        """Cut the power of the whole machine."""
+    def power_off(self, ring_ids_lost: int = 0) -> None:
+        """Cut the power of the whole machine. The ring id file is never synced, and may lose its last writes.
+        """
+        if self.powered and ring_ids_lost and self.disk.ring_seq and len(self._ring_seqs) > 1:
+            del self._ring_seqs[max(1, len(self._ring_seqs) - ring_ids_lost) :]
+            self.disk.ring_seq, self._is_rewound = self._ring_seqs[-1], True
+            self.world.record(Stored(self.world.now, self.incarnation, self.disk.ring_seq, is_rewound=True))
         self.powered = self._starts_again = False
         self.end("crash")
         self.disk.lose_power()
@@ -310,6 +337,18 @@ class Node:
             return
         times = {name: getattr(self._planned, name) * factor for name in SCALED}
         self.file = replace(self._planned, **times)
+
+    def scale_token(self, factor: float) -> None:
+        """Write the plan's token and consensus timeouts times `factor` to the configuration file."""
+        times = {name: getattr(self._usual, name) * factor for name in ("token", "consensus")}
+        self.file = self._planned = replace(self._usual, **times)
+        keys = {f"runtime.config.totem.{name}": u32(round(time * 1000)) for name, time in times.items()}
+        self.options = replace(self.options, keys={**self.options.keys, **keys})
+
+    def set_votes(self, votes: int) -> None:
+        """Write the node's own votes to the configuration file."""
+        keys = {**self.options.keys, "quorum.votes": u32(votes)}
+        self.options = replace(self.options, quorum=replace(self.options.quorum, votes=votes), keys=keys)
 
     def read_options(self) -> ExecutiveOptions:
         """Return the options in the configuration file, other than the timeouts."""
@@ -421,6 +460,7 @@ class Node:
 
     def _store_ring_seq(self, seq: int) -> None:
         self.disk.ring_seq = seq
+        self._ring_seqs.append(seq)
         self.world.record(Stored(self.world.now, self.incarnation, seq))
 
     # State for the run's settling test and the checkers.

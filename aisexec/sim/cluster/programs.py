@@ -199,6 +199,7 @@ class SimulatedPrograms:
         """Set `fails` or `lies` on the fence devices for `seconds`."""
         fence_devices = self._node.world.fence_devices
         setattr(fence_devices, how, True)
+        fence_devices.was_broken = True
         self._node.world.later(seconds, lambda: setattr(fence_devices, how, False))
 
     def set_maintenance(self, nodes: Set[int], *, known_to_all: bool) -> None:

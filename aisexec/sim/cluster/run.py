@@ -12,6 +12,7 @@ from typing import Any
 
 from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
+from aisexec.services.lease_length import STOPPING, lease_length
 from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster._agenda import TooManyEventsError
@@ -26,6 +27,7 @@ from aisexec.sim.plans.steps import StepRunner
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.votes import TieBreaker
 
 Checker = Callable[[History], None]
 
@@ -46,6 +48,9 @@ REST = 2.0
 
 REST_MAX = 60.0
 """The longest retention time that a run waits for, in seconds."""
+
+LEASED = frozenset({"lck", "amf", "ckpt", "msg"})
+"""The services that may have to wait for the lease of an absent node."""
 
 SAMPLES = 6
 """The number of size samples in each of the two phases."""
@@ -166,31 +171,49 @@ class Simulation:
         keys |= {f"nodelist.node.{place}.nodeid": u32(nodeid) for place, nodeid in enumerate(plan.nodes)}
         for name in ("token", "consensus"):
             keys[f"runtime.config.totem.{name}"] = u32(round(getattr(settings, name) * 1000))
-        expected = len(plan.nodes) + int(votes.device)
-        keys.update(_keys(votes, expected))
+        weights = plan.weights
+        for place, weight in enumerate(weights.values()):
+            if weight != 1:
+                keys[f"nodelist.node.{place}.quorum_votes"] = u32(weight)
+        total, tie_breaker = sum(weights.values()), TieBreaker(int(votes.tie_breaker))
+        keys.update(_keys(votes, total + int(votes.device)))
         options = ExecutiveOptions(
             votequorum=bool(votes.provider),
             quorum=QuorumOptions(
-                expected_votes=len(plan.nodes),  # a device's votes are added when it registers
+                expected_votes=total,  # a device's votes are added when it registers
                 device=_device(votes),
                 two_node=bool(votes.two_node),
                 wait_for_all=bool(votes.wait_for_all),
+                # As in aisexec.config.quorum, an odd total needs wait_for_all.
+                tie_breaker=tie_breaker if votes.wait_for_all or total % 2 == 0 else TieBreaker.NONE,
+                configured_tie_breaker=tie_breaker,
             ),
             addresses={nodeid: address(0, nodeid) for nodeid in plan.nodes},
             keys=keys,
         )
         used = {step.arguments[2] for step in plan.steps if step.verb == "use"}
         for name in sorted(used & SERVICES.keys()):
-            options = SERVICES[name].configure(options, plan.nodes)
+            options = SERVICES[name].configure(options, plan.aisexec_nodes)
         self.plan = plan
-        self.settings = settings
         self.events_max = int(events_max * max(1.0, (len(plan.nodes) / 16) ** 2))
         network = KnetNetwork if plan.network.knet else SealedNetwork if plan.network.sealed else Network
         self.network = network(plan.nodes, plan.seed, settings, plan.network, options, traced=trace)
-        self.network.history.keys = keys
-        self.network.history.votes = votes
+        history = self.network.history
+        history.keys, history.votes, history.weights = keys, votes, weights
+        history.corosync = frozenset(plan.nodes) - frozenset(plan.aisexec_nodes)
+        history.voted_for = self.network.arbiter.voted_for
+        for nodeid, node in self.network.nodes.items():
+            node.is_corosync = nodeid in history.corosync
+            if weights[nodeid] != 1:
+                node.set_votes(weights[nodeid])
         self.conductor = StepRunner(self.network, plan)
         self.conductor.schedule()
+        factor = max((float(step.arguments[1]) for step in plan.steps if step.verb == "token"), default=1.0)
+        token, consensus = settings.token * factor, settings.consensus * factor
+        self.settings = replace(settings, token=token, consensus=consensus)
+        """The timeouts of the slowest node, on which the run's deadlines are based."""
+        history.takeover_time = (lease_length(token, consensus) + STOPPING) * (1 + plan.network.drift)
+        self._usual_token = settings.token
 
     def run(self) -> Result:
         """Run the fault phase and the settling phase, without running the checkers."""
@@ -210,6 +233,7 @@ class Simulation:
         result.virtual = history.ended_at = network.now
         history.send_cutoff = network.now - 2 * self.settings.token
         history.alive = self._alive()
+        history.fences_broken = network.fence_devices.was_broken
         return result
 
     def _phases(self) -> None:
@@ -224,11 +248,21 @@ class Simulation:
             # because enough of it occasionally loses a token.
             network.profile = replace(network.profile, loss=0.0)
             network.sample()
-            self._run_sampling(network.now + STABLE_TIMEOUTS * self.settings.token)
+            self._run_sampling(network.now + STABLE_TIMEOUTS * self._usual_token)
+            self._await_takeover(round_time)
             self._stop_clients()
             if not self._settle(network.now + round_time):
                 history.settled_at = None
         network.sample()
+
+    def _await_takeover(self, round_time: float) -> None:
+        """Wait until the leases of absent nodes have expired, and the clients that this held up are done."""
+        network = self.network
+        if 0 < len(self._alive()) < len(network.nodes) and LEASED.intersection(network.services):
+            formed = max(node.synchronised_since for node in network.nodes.values())
+            until = formed + network.history.takeover_time + self._usual_token
+            network.run(max(network.now, until), self.events_max)
+            self._settle(network.now + SETTLE_ROUNDS * round_time)
 
     def _drain_work(self, round_time: float) -> bool:
         """Extend the deadline while client calls keep returning, as on a slow network. Return True if
@@ -285,7 +319,7 @@ class Simulation:
         # A token that was dropped before healing may time out afterwards.
         quiet = max(self._last_step(), self.plan.heal + self.settings.token)
         network.run(min(deadline, quiet), self.events_max)
-        pause = 0.23 * self.settings.token  # avoids locking step with the 4 Hz lease renewals
+        pause = 0.23 * self._usual_token  # avoids locking step with the 4 Hz lease renewals
         while not self.settled():
             if network.now >= deadline:
                 return False

@@ -17,6 +17,7 @@ from aisexec.sim.plans.service_work import (
 )
 from aisexec.sim.plans.staged_heals import draw_staged_heal
 from aisexec.sim.plans.step import Step, Times
+from aisexec.sim.plans.world import draw_world
 from aisexec.sim.services.registry import SERVICES
 
 PROFILES = {
@@ -36,6 +37,7 @@ PROFILES = {
     "power": "power cuts, on all nodes or one by one, while clients write durable checkpoints",
     "queues": "power cuts while clients use durable queues",
     "reunions": "partitions of five nodes heal in stages while clients on all nodes use the same queues",
+    "world": "mixed voters and unequal timeouts; long outages, maintenance and admin commands",
 }
 
 _FOR_SERVICES = {
@@ -131,6 +133,8 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    if profile == "world":
+        return draw_world(seed, nodes)
     draw = random.Random(seed * 2 + 1)
     count = nodes or COUNTS.get(profile) or draw.choice(NODE_COUNTS)
     ids = tuple(sorted(draw.sample(range(1, max(2 * count, 10)), count)))

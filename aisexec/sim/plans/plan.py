@@ -45,6 +45,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "crash": (1, "NODE: kill the daemon; its disk is kept"),
     "lose": (1, "NODE: kill the daemon and delete its state directory"),
     "unplug": (1, "NODE: cut the power; unsynced writes are kept, torn or lost"),
+    "rewind": (2, "NODE COUNT: cut the power, which also takes back the last COUNT writes of the ring id"),
     "stall": (2, "NODE SECONDS: block all disk syncs"),
     "full": (2, "NODE SECONDS: fill the disk, so that no file can be created"),
     "rot": (1, "NODE: corrupt data that was already synced"),
@@ -68,6 +69,10 @@ VERBS: dict[str, tuple[int, str]] = {
     "lag": (4, "NODE PID DELAY SECONDS: make each callback of the client take DELAY"),
     "clock": (2, "NODE STEP: step the wall clock by STEP seconds, which may be negative"),
     # configuration
+    "corosync": (1, "NODE: the node runs corosync for the whole run: it votes, but has no AIS services"),
+    "votes": (2, "NODE COUNT: the node has COUNT votes for the whole run"),
+    "token": (2, "NODE FACTOR: scale the token and consensus timeouts (1 to 10) from the node's next start"),
+    "without": (2, "NODE 13,14|none: leave out the services with these ids from the node's next start"),
     "configure": (2, "NODE FACTOR: scale the timeouts in the node's file (0.2 to 1); 0 makes it invalid"),
     "edit": (2, f"NODE EDITION: replace the node's amf.conf with one of {', '.join(EDITIONS)}"),
     "reload": (1, "NODE: request a cluster-wide reload on the node"),
@@ -147,6 +152,8 @@ class Votes:
     """1 if a quorum device has an additional vote."""
     takeover: float = 0.0
     """1 sets `two_node_takeover: yes` for locks and services."""
+    tie_breaker: float = 0.0
+    """1 lets the half with the lowest node id win an even split, and 2 the half with the highest."""
 
 
 @dataclass(frozen=True)
@@ -166,6 +173,18 @@ class Plan:
     """The time at which all faults are removed, in seconds."""
     steps: tuple[Step, ...] = ()
     """The steps, sorted by time."""
+
+    @property
+    def aisexec_nodes(self) -> tuple[int, ...]:
+        """The nodes that do not run corosync."""
+        others = {step.arguments[0] for step in self.steps if step.verb == "corosync"}
+        return tuple(nodeid for nodeid in self.nodes if str(nodeid) not in others)
+
+    @property
+    def weights(self) -> dict[int, int]:
+        """The votes of each node."""
+        given = {step.arguments[0]: step.arguments[1] for step in self.steps if step.verb == "votes"}
+        return {nodeid: int(given.get(str(nodeid), 1)) for nodeid in self.nodes}
 
     def with_steps(self, steps: Iterable[Step]) -> Plan:
         """Return a copy of the plan with other steps."""
@@ -224,6 +243,8 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
     votes = {"provider": 0.0, **_pairs(head["quorum"])} if "quorum" in head else None
     if votes is not None and set(votes) - vars(Votes()).keys():
         raise ValueError(f"unknown quorum setting; choose from {', '.join(vars(Votes()))}")
+    if votes is not None and votes.get("tie_breaker", 0) not in (0, 1, 2):
+        raise ValueError("tie_breaker must be 1 (lowest) or 2 (highest)")
     return Plan(
         seed=int(head["seed"][0]),
         nodes=nodes,
@@ -247,4 +268,6 @@ def _step(words: list[str]) -> Step:
     count, usage = VERBS[words[1]]
     if len(words) - 2 != count:
         raise ValueError(f"{words[1]} takes {usage}")
+    if words[1] == "votes":
+        check_argument("COUNT", words[3])
     return Step(at, words[1], tuple(words[2:]))

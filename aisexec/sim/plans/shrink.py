@@ -116,7 +116,7 @@ def _forget(step: Step, node: int) -> Step | None:
     word = str(node)
     names = parameters(step.verb)
     for name, argument in zip(names, step.arguments, strict=False):
-        if name in ("NODE", "FROM", "TO") and argument == word:
+        if name in ("NODE", "FROM", "TO", "MEMBER") and argument == word:
             return None
     if step.verb != "partition":
         return step

@@ -8,6 +8,7 @@ from typing import Any
 
 from aisexec.sim.cluster.knet import KnetNetwork
 from aisexec.sim.cluster.network import Fault, Network
+from aisexec.sim.cluster.releases import COROSYNC_SERVICES
 from aisexec.sim.plans.plan import SERVICE_VERBS, Plan, PlanError, Step, check_argument, parameters
 from aisexec.sim.programs.program import Program
 from aisexec.sim.services.amf.cluster import EDITIONS, edited
@@ -15,6 +16,9 @@ from aisexec.sim.services.registry import PROGRAMS
 
 FACTOR_MIN = 0.2
 """The smallest factor of the `configure` step. Shorter timeouts would expire in the plan's network."""
+
+TOKEN_FACTOR_MAX = 10.0
+"""The largest factor of the `token` step."""
 
 
 class StepRunner:
@@ -83,6 +87,11 @@ class StepRunner:
 
     def _unplug(self, step: Step) -> Callable[[], None]:
         return self.network.nodes[self._node(step.arguments[0])].power_off
+
+    def _rewind(self, step: Step) -> Callable[[], None]:
+        node, count = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        check_argument("COUNT", count)
+        return lambda: node.power_off(ring_ids_lost=int(count))
 
     def _disk(self, step: Step) -> Callable[[], None]:
         node, seconds = self.network.nodes[self._node(step.arguments[0])], float((*step.arguments, "0")[1])
@@ -171,6 +180,28 @@ class StepRunner:
             raise ValueError(f"FACTOR must be 0, or between {FACTOR_MIN} and 1")
         return lambda: node.configure(factor)
 
+    def _for_whole_run(self, step: Step) -> Callable[[], None]:
+        """Validate a step that has taken effect when the cluster was built."""
+        self._node(step.arguments[0])
+        return lambda: None
+
+    def _token(self, step: Step) -> Callable[[], None]:
+        node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
+        if not 1.0 <= factor <= TOKEN_FACTOR_MAX:
+            raise ValueError(f"FACTOR must be between 1 and {TOKEN_FACTOR_MAX:g}")
+        return lambda: node.scale_token(factor)
+
+    def _without(self, step: Step) -> Callable[[], None]:
+        node, listed = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        ids = frozenset(() if listed == "none" else map(int, listed.split(",")))
+        if not ids.isdisjoint(COROSYNC_SERVICES):
+            raise ValueError(f"every node needs the services 0 to {COROSYNC_SERVICES[-1]}")
+
+        def act() -> None:
+            node.missing_services = ids
+
+        return act
+
     def _edit(self, step: Step) -> Callable[[], None]:
         node, edition = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
         if edition not in EDITIONS:
@@ -178,7 +209,7 @@ class StepRunner:
 
         def act() -> None:
             if "amf" in self.network.services:
-                node.options = edited(node.options, self.plan.nodes, edition)
+                node.options = edited(node.options, self.plan.aisexec_nodes, edition)
 
         return act
 
@@ -276,6 +307,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "crash": StepRunner._end,
     "lose": StepRunner._end,
     "unplug": StepRunner._unplug,
+    "rewind": StepRunner._rewind,
     "stall": StepRunner._disk,
     "full": StepRunner._disk,
     "rot": StepRunner._disk,
@@ -294,6 +326,10 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "corrupt": StepRunner._everywhere,
     "jitter": StepRunner._everywhere,
     "configure": StepRunner._configure,
+    "corosync": StepRunner._for_whole_run,
+    "votes": StepRunner._for_whole_run,
+    "token": StepRunner._token,
+    "without": StepRunner._without,
     "edit": StepRunner._edit,
     "reload": StepRunner._reload,
     "rekey": StepRunner._rekey,

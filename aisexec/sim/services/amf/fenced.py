@@ -32,7 +32,7 @@ def _same(one: Notified, other: Notified) -> bool:
 
 def check(history: History) -> None:
     """Check at each start that the previous host is a member, left cleanly, is off, or is unknown to all."""
-    if history.corrupted or not history.has_exclusive_takeover or "amf.fence" not in history.keys:
+    if history.corrupted or not history.has_exclusive_takeover or not history.requires_fence:
         return
     members: dict[int, tuple[int, ...]] = {}
     met: dict[int, set[int]] = {}
@@ -75,7 +75,9 @@ def check(history: History) -> None:
                 or before.incarnation[0] in left
             ):
                 continue
-            if not any(before.incarnation[0] in met[nodeid] for nodeid in members[here]):
+            if not any(
+                before.incarnation[0] in met[nodeid] for nodeid in set(members[here]) - history.corosync
+            ):
                 continue
             text = (
                 f"{service} started on node {here} before its previous node {before.incarnation[0]} was"

@@ -34,6 +34,9 @@ SLOW: Final = 0.15
 
 SCORES: Final = 100
 
+IS_OFF: Final = "is off"
+"""Marks a `gone` command whose operator has checked that the node is off."""
+
 
 class AmfProgram(Caller):
     """A client of AMF. SERVICE in its verbs is a service of aisexec.sim.services.amf.cluster."""
@@ -198,16 +201,24 @@ class AmfProgram(Caller):
     def want_restart(self, how: str) -> None:
         self._programs.restart(how)
 
-    def want_order(self, operation: str, entity: str) -> None:
-        """Issue an administrative command."""
+    def want_order(self, operation: str, entity: str, *remarks: str) -> None:
+        """Issue an administrative command. `remarks` are only recorded with the call."""
         layout, names = amf.AMF_ENTITY_REQUEST, (pack_name(entity.encode()), pack_name(b""))
         number = Operation[operation.upper()]
-        self.call("order", pack(layout, AmfRequest.ADMIN, layout.size, number, *names), operation, entity)
+        request = pack(layout, AmfRequest.ADMIN, layout.size, number, *names)
+        self.call("order", request, operation, entity, *remarks)
 
     def want_gone(self, member: str) -> None:
         """Declare a node gone, but only if it is really powered off."""
         if self.recorder.programs(int(member)).is_off:
-            self.want_order("gone", f"node{member}")
+            self.want_order("gone", f"node{member}", IS_OFF)
+
+    def ready(self, pending: Pending) -> Pending | None:
+        """Drop a `gone` that is no longer true, because its node has booted while the client was waiting."""
+        about = pending.about.about
+        if pending.what == "order" and IS_OFF in about:
+            return pending if self.recorder.programs(int(about[1].removeprefix("node"))).is_off else None
+        return pending
 
     def want_kill(self, service: str) -> None:
         self.recorder.programs(self.incarnation[0]).kill(service)

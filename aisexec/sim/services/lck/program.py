@@ -51,6 +51,7 @@ class LckProgram(Caller):
         "use": "NODE PID: do something that requires the lock",
         "unlock": "NODE PID",
         "run": "NODE PID TIME: run a command under the lock for TIME, like `aisexec-lck run`",
+        "hold": "NODE PID SECONDS: wait up to SECONDS for an exclusive lock, then run a command for as long",
         "kill": "NODE PID: kill that wrapper or its guard; the survivor stops the command",
         "job": "NODE PID MINUTE: start `aisexec-lck run --no-wait` as the cron job for MINUTE",
         "close": "NODE PID",
@@ -74,6 +75,8 @@ class LckProgram(Caller):
         self._command_until: float | None = None
         """Time at which the running command ends; None if there is no command."""
         self._has_ended = False
+        self._commands: dict[int, str] = {}
+        """The duration of the command to run when a lock request is granted, by lock id."""
 
     # Plan verbs.
 
@@ -134,6 +137,12 @@ class LckProgram(Caller):
         if self._held and self._command_until is None and self._stops_at == float("inf"):
             self._command_until = self.recorder.now + float(time)
             self._work(self._held)
+
+    def want_hold(self, seconds: str) -> None:
+        """Wait for an exclusive lock and run a command under it, unless the client is doing that already."""
+        if not (self._held or self._commands) and self._name:
+            self.want_lock("exclusive", seconds)
+            self._commands[self._lock] = seconds
 
     def want_job(self, minute: str) -> None:
         """Start the cron job for `minute`, if the client is idle."""
@@ -218,6 +227,8 @@ class LckProgram(Caller):
             if outcome.status == LckStatus.GRANTED:
                 self._held = pending.about.about[2]
         super().answered(pending, error, answer)
+        if pending.what == "lock" and (seconds := self._commands.pop(pending.about.about[2], "")):
+            self.want_run(seconds)
         if pending.what == "ask" and error != CsError.OK:
             self._asked = 0
         if pending.what == "open" and error != CsError.OK:
