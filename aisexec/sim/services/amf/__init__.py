@@ -2,6 +2,7 @@
 
 from aisexec.sim.services.amf import (
     agreement,
+    commands,
     fenced,
     in_order,
     kept,
@@ -32,6 +33,7 @@ AMF = SimulatedService(
         fenced.check,
         kept.check,
         maintained.check,
+        commands.check,
         repaired.check,
         promoted.check,
     ),

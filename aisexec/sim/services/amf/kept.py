@@ -22,8 +22,8 @@ def check(history: History) -> None:
     kept = _running_when_left_alone(history, survivor)
     for record in snapshots_of(history, "amf", "rest"):
         content = record.content
-        for service in sorted(kept) if not content.has_admin_state else ():
-            if not content.active[service] and not content.failed[service]:
+        for service in sorted(kept - content.suspended):
+            if not content.active[service] and not (content.failed[service] or content.locked.get(service)):
                 text = (
                     f"{name(record.incarnation)}: {service!r} ran when the other node was lost, but has"
                     " stopped"

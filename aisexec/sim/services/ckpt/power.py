@@ -7,22 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from aisexec.sim.checkers.calls import programs, snapshots_of, snapshots_since
+from aisexec.sim.checkers.calls import Call, programs, snapshots_of, snapshots_since
 from aisexec.sim.checkers.index import name
+from aisexec.sim.checkers.standing import must_have_durable_state
 from aisexec.sim.cluster.history import History, Snapshot, Started, Violation
 from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
-from aisexec.sim.services.ckpt.writes import Write, Writes
+from aisexec.sim.services.ckpt.writes import FOREVER, Write, Writes
+from aisexec_ipc.errors import CsError
 
 PROPERTY = "durable checkpoints"
 
-CHANGES = frozenset({"ckpt.unlink", "ckpt.delete", "ckpt.expire", "ckpt.retain"})
-"""The calls that can legitimately remove data. A run with any of them is not checked."""
-
 
 def is_unavailable_at_end(history: History) -> bool:
-    """Return True if durable state is still unavailable on some node at the end of the run."""
-    ends = snapshots_of(history, "ckpt", "end")
-    return bool(history.keys.get("ckpt.durable")) and any(not one.content.is_writable for one in ends)
+    """Return True if durable state is unavailable at the end, and an absent node may indeed have newer state.
+    """
+    if not history.keys.get("ckpt.durable") or must_have_durable_state(history):
+        return False
+    return any(not one.content.is_writable for one in snapshots_of(history, "ckpt", "end"))
 
 
 def check(history: History) -> None:
@@ -30,20 +31,42 @@ def check(history: History) -> None:
     using = programs(history, "ckpt")
     if history.corrupted or not history.keys.get("ckpt.durable") or not using:
         return
-    if any(call.request in CHANGES for program in using for call in program.calls.values()):
-        return
     nodes = {record.incarnation[0] for record in history.records if isinstance(record, Started)}
-    if history.disks_lost and history.disks_lost >= nodes:
+    if history.disks_lost and history.disks_lost >= nodes - history.corosync:
         return  # all disks were lost, so no node can know of the earlier state
     writes = Writes(history)
     answered = sorted(writes.by_call.values(), key=lambda write: write.call.until)
+    removals = [call for program in using for call in program.calls.values() if _may_remove(call)]
     for record, since in snapshots_since(history, "ckpt"):
         if record.content.is_writable:
-            _check(record, since, answered, writes)
+            kept = [write for write in answered if not _is_removed(write, removals, record.at)]
+            _check(record, since, kept, writes)
+
+
+def _may_remove(call: Call) -> bool:
+    """Return True if a call may remove a whole checkpoint. `Writes` accounts for the removal of sections."""
+    is_refused = call.answer is not None and call.answer.error == CsError.NOT_EXIST
+    shortens = call.request == "ckpt.retain" and call.about[2] != FOREVER
+    return (call.request == "ckpt.unlink" or shortens) and not is_refused
+
+
+def _is_removed(write: Write, removals: list[Call], at: float) -> bool:
+    """Return True if the checkpoint that was written may have been removed by the time `at`."""
+    handle = write.call.about[0]
+    opened = min(call.called.at for call in write.program.calls.values() if call.about[0] == handle)
+    return any(
+        (call.about[0] == write.name and call.until >= opened)
+        if call.request == "ckpt.unlink"
+        else call.about[1] == write.name
+        for call in removals
+        if call.called.at <= at
+    )
 
 
 def _check(record: Snapshot, since: float, answered: list[Write], writes: Writes) -> None:
-    durable = {one.name: one for one in record.content.checkpoints.values() if one.durable}
+    durable = {
+        one.name: one for one in record.content.checkpoints.values() if one.durable and not one.unlinked
+    }
     latest: dict[tuple[str, bytes], Write] = {}
     for write in answered:
         if write.call.until < since:

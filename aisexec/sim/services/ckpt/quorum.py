@@ -2,6 +2,7 @@
 
 All members of its ring have the write, and so does every node that later merges with one of them. Writes in
 other partitions do not replace it. It may be lost only if a ring gains quorum without any node that has it.
+With a quorum device or `two_node`, that ring may also be one that exists at the same time.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from dataclasses import dataclass
 
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.index import Ring, Tenure, index, name
+from aisexec.sim.checkers.standing import has_rival, may_have_quorum
 from aisexec.sim.checkers.sync_periods import SyncPeriod, sync_periods
 from aisexec.sim.cluster.history import History, Incarnation, Snapshot, Violation
 from aisexec.sim.services.ckpt.failover import GUARANTEE, SAFE
@@ -27,6 +29,7 @@ class _SyncedRing:
     sync_periods: list[SyncPeriod]
     tenures: list[Tenure]
     """The passages of all members, including those that did not complete the synchronisation."""
+    may_have_quorum: bool
 
     @property
     def quorate(self) -> bool:
@@ -35,17 +38,29 @@ class _SyncedRing:
 
 def check(history: History) -> None:
     """Check each client's last write to each section in each quorate ring."""
-    if history.corrupted or not history.one_quorum:
+    if history.corrupted or (history.votes is not None and not history.votes.provider):
         return
     if history.keys.get(GUARANTEE) != SAFE or not programs(history, "ckpt"):
         return
     writes = Writes(history)
     rings = _synced_rings(history)
     for place, ring in enumerate(rings):
-        if ring.quorate:
+        if ring.quorate and not _is_contested(history, ring):
+            later = [one for one in rings[place + 1 :] if not _follows_rival(history, ring, one)]
             for stay in ring.sync_periods:
                 for write in _acknowledged(stay, writes):
-                    _follow(write, stay, ring, rings[place + 1 :], writes)
+                    _follow(write, stay, ring, later, writes)
+
+
+def _is_contested(history: History, ring: _SyncedRing) -> bool:
+    """Return True if a disjoint ring may have had quorum while this one lasted."""
+    end = max(min(one.left_at, index(history).until(one.incarnation)) for one in ring.tenures)
+    return not history.one_quorum and has_rival(history, ring.tenures[0], end)
+
+
+def _follows_rival(history: History, ring: _SyncedRing, later: _SyncedRing) -> bool:
+    """Return True if a ring without any member of `ring` may have had quorum before `later` was formed."""
+    return not history.one_quorum and has_rival(history, ring.tenures[0], later.tenures[0].at)
 
 
 def _synced_rings(history: History) -> list[_SyncedRing]:
@@ -54,7 +69,8 @@ def _synced_rings(history: History) -> list[_SyncedRing]:
     for stay in sync_periods(history, "ckpt"):
         if stay.ring is not None:
             tenures = index(history).rings[stay.ring]
-            found.setdefault(stay.ring, _SyncedRing(stay.ring, [], tenures)).sync_periods.append(stay)
+            ring = _SyncedRing(stay.ring, [], tenures, any(may_have_quorum(history, one) for one in tenures))
+            found.setdefault(stay.ring, ring).sync_periods.append(stay)
     return list(found.values())
 
 
@@ -79,7 +95,7 @@ def _follow(
     for next_ring in later:
         members = {one.incarnation for one in next_ring.sync_periods}
         if not members & knowing:
-            if next_ring.quorate:
+            if next_ring.may_have_quorum:
                 return
             continue
         for tenure in next_ring.tenures:

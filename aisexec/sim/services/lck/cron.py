@@ -33,16 +33,20 @@ class Locker(Protocol):
 
 
 def begin_job(locker: Locker, minute: int) -> None:
-    """Start the job scheduled for `minute`. The client records a "job" event if it gets to run it."""
+    """Start the job scheduled for `minute`. The client records a "job" event if it gets to run it, and
+    a "job skipped" event otherwise.
+    """
 
     def begin(program: Program) -> None:
         notes = cast("CkptProgram", program)
-        calls = _run(locker, notes, minute)
+        calls, began = _run(locker, notes, minute), locker.recorder.now
 
         def resume(result: Result) -> None:
             try:
                 calls.send(result)
-            except StopIteration:
+            except StopIteration as end:
+                if not end.value:
+                    locker.record_event("job skipped", minute, began)
                 locker.then = notes.then = None
                 locker.want_close()
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.cluster.history import Delivered, Ended, History, Submitted, Transitional, Violation
+from aisexec.sim.checkers.index import index
+from aisexec.sim.checkers.standing import may_have_quorum
+from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.services.lck.grants import Grant, grants
 
 PROPERTY = "lock orphans"
@@ -33,16 +35,29 @@ def _is_left(grant: Grant) -> bool:
 
 
 def _is_known(history: History, first: Grant, later: Grant) -> bool:
-    """Return True if all nodes delivered a later message from the holder's node, and no other has stopped."""
-    incarnation, unaware = first.program.incarnation, {record.incarnation[0] for record in history.records}
-    others, sent = unaware - {incarnation[0]}, set[int]()
-    for record in history.records:
-        if not first.since < record.at < later.since:
+    """Return True if the orphan has been handed down to the node of `later` through all rings with quorum.
+
+    Orphans are kept in memory only, so one is forgotten when a ring has quorum without any node that has it.
+    """
+    indexed = index(history)
+    own = next(one for one in reversed(indexed.tenures[first.program.incarnation]) if one.at <= first.since)
+    if own.ring is None:
+        return False
+    # A later message of the holder's node shows that its request was delivered before.
+    sent = {(own.incarnation[0], one.message) for one in own.submitted if one.at > first.since}
+    members = indexed.rings[own.ring]
+    if len(members) < len(own.members) or any(sent.isdisjoint(one.regular) for one in members):
+        return False
+    knowing = {one.incarnation for one in members if one.incarnation[0] not in history.corosync}
+    for ring in sorted(indexed.rings.values(), key=lambda ring: ring[0].at):
+        if ring is members or ring[0].at > later.since:
             continue
-        if isinstance(record, Submitted) and record.incarnation == incarnation:
-            sent.add(record.message)
-        elif isinstance(record, Delivered) and record.message in sent:
-            unaware.discard(record.incarnation[0])
-        elif record.incarnation[0] in {Transitional: unaware, Ended: others}.get(type(record), ()):
+        if knowing.intersection(one.incarnation for one in ring if one.synchronised_at is not None):
+            if ring[0].at > own.at:
+                synchronised = (one.incarnation for one in ring if one.synchronised_at is not None)
+                knowing.update(one for one in synchronised if one[0] not in history.corosync)
+        elif (ring[0].at > own.at or not history.one_quorum) and any(
+            may_have_quorum(history, one) and one.left_at > first.since for one in ring
+        ):
             return False
-    return bool(others) and not unaware
+    return later.program.incarnation in knowing

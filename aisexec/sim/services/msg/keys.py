@@ -7,6 +7,7 @@ from typing import Final
 
 from aisexec.icmap import Value, text
 from aisexec.sim.checkers.calls import snapshots_of
+from aisexec.sim.checkers.standing import must_have_quorum
 from aisexec.sim.cluster.history import History
 
 GUARANTEE: Final = "msg.guarantee"
@@ -40,5 +41,7 @@ def waits(history: History) -> bool:
 
 
 def waits_in_the_end(history: History) -> bool:
-    """Return whether a node is still waiting for quorum when the run ends."""
-    return waits(history) and any(one.content.waits for one in snapshots_of(history, "msg", "end", "rest"))
+    """Return whether a node is still waiting for quorum when the run ends, and may indeed lack it."""
+    if not waits(history) or must_have_quorum(history):
+        return False
+    return any(one.content.waits for one in snapshots_of(history, "msg", "end", "rest"))

@@ -1,8 +1,9 @@
 """Checker: an acknowledged message is either read or still queued, and it is read only once.
 
 A message may be delivered again only if its reader's node was separated from the others, and never with both
-`removal: first` and `partition: wait`. A durable queue may then redeliver on the same node, because the
-majority's state wins. Without `guarantee: safe`, a message may be lost with its sender's node.
+`removal: first` and `partition: wait`, unless a quorum device or `two_node` gave quorum to a disjoint ring.
+A durable queue may redeliver on the same node, because the majority's state wins.
+Without `guarantee: safe`, a message may be lost with its sender's node.
 """
 
 from __future__ import annotations
@@ -11,10 +12,11 @@ from itertools import pairwise
 
 from aisexec.sim.checkers.calls import programs, serial, snapshots_of
 from aisexec.sim.checkers.index import index
+from aisexec.sim.checkers.standing import has_rival
 from aisexec.sim.cluster.history import History, Incarnation, Started, Violation
 from aisexec.sim.services.msg.keys import is_safe, removes_first, waits
 from aisexec.sim.services.msg.power import is_durable
-from aisexec.sim.services.msg.reads import Read, Sent, lost_with_readers, read, sent
+from aisexec.sim.services.msg.reads import Read, Sent, first_unexplained, read, sent
 
 PROPERTY = "messages once"
 
@@ -46,13 +48,23 @@ def check(history: History) -> None:
 
 
 def _check_again(history: History, reads: list[Read]) -> None:
-    never = removes_first(history) and waits(history) and history.one_quorum
     for one, again in pairwise(reads):
+        never = removes_first(history) and waits(history) and not _had_two_quorums(history, one, again)
         if never or (_were_together(history, one, again) and not _may_be_undone(history, one)):
             what = (
                 f"{again.program} got a message at {again.at:.6f} that {one.program} had got at {one.at:.6f}"
             )
             raise Violation(PROPERTY, what, (one.call.called, again.call.called))
+
+
+def _had_two_quorums(history: History, one: Read, again: Read) -> bool:
+    """Return whether a ring that is disjoint from that of the first read may have had quorum by the second.
+    """
+    if history.one_quorum or not history.votes.provider:
+        return not history.one_quorum
+    tenures = index(history).tenures[one.program.incarnation]
+    rings = (tenure for tenure in tenures if tenure.at <= one.at and one.call.called.at <= tenure.left_at)
+    return any(has_rival(history, tenure, again.at) for tenure in rings if tenure.ring is not None)
 
 
 def _may_be_undone(history: History, one: Read) -> bool:
@@ -117,7 +129,9 @@ def _must_survive(history: History, one: Sent) -> bool:
     incarnations = {
         tenure.incarnation for ring in rings if ring is not None for tenure in indexed.rings[ring]
     }
-    return any(indexed.until(other) == float("inf") for other in incarnations)
+    return any(
+        indexed.until(other) == float("inf") for other in incarnations if other[0] not in history.corosync
+    )
 
 
 def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, list[Read]]) -> None:
@@ -129,17 +143,16 @@ def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, li
     dropped |= {call.about[1] for call in calls if call.request == "msg.open" and not call.about[2]}
     stay = {queue.name for queue in ends[0].content.queues.values() if queue.persistent and queue.linked}
     waiting = {number for queue in ends[0].content.queues.values() for number in queue.messages}
-    excused = lost_with_readers(history)
+    missing = []
     for number, one in messages.items():
         if not one.call.done or one.call.request != "msg.send" or not _must_survive(history, one):
             continue
         if one.destination not in stay or one.destination in dropped or number in reads:
             continue
         if serial(history, number) not in waiting:
-            if excused:
-                excused -= 1
-                continue
-            what = (
-                f"the message that {one.program} sent to {one.destination!r} at {one.call.until:.6f} is lost"
-            )
-            raise Violation(PROPERTY, what, (one.call.called,))
+            missing.append(one)
+    if (lost := first_unexplained(history, missing)) is not None:
+        what = (
+            f"the message that {lost.program} sent to {lost.destination!r} at {lost.call.until:.6f} is lost"
+        )
+        raise Violation(PROPERTY, what, (lost.call.called,))

@@ -9,9 +9,10 @@ from typing import Final
 
 from aisexec.sim.checkers.calls import programs, serial, snapshots_of, snapshots_since
 from aisexec.sim.checkers.index import name
+from aisexec.sim.checkers.standing import must_have_durable_state
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.msg.keys import removes_first
-from aisexec.sim.services.msg.reads import lost_with_readers, read, sent
+from aisexec.sim.services.msg.reads import first_unexplained, read, sent
 
 PROPERTY = "durable messages"
 DURABLE: Final = "msg.durable"
@@ -24,9 +25,9 @@ def is_durable(history: History) -> bool:
 
 def waits_in_the_end(history: History) -> bool:
     """Return whether durable state is unavailable at the end, because an absent node may have newer state."""
-    return is_durable(history) and any(
-        not one.content.is_writable for one in snapshots_of(history, "msg", "end")
-    )
+    if not is_durable(history) or must_have_durable_state(history):
+        return False
+    return any(not one.content.is_writable for one in snapshots_of(history, "msg", "end"))
 
 
 def check(history: History) -> None:
@@ -34,12 +35,11 @@ def check(history: History) -> None:
     using = programs(history, "msg")
     if history.corrupted or not is_durable(history) or not using:
         return
-    if history.disks_lost >= {
+    if history.disks_lost | history.corosync >= {
         record.incarnation[0] for record in history.records if isinstance(record, Started)
     }:
         return  # every disk was lost, so no copy can have survived
     messages, reads = sent(history), read(history)
-    excused = lost_with_readers(history)
     for record, since in snapshots_since(history, "msg"):
         if not record.content.is_writable:
             continue
@@ -56,8 +56,7 @@ def check(history: History) -> None:
             and number not in reads
             and serial(history, number) not in waiting
         ]
-        if len(missing) > excused:
-            one = missing[0]
+        if (one := first_unexplained(history, missing, record.at)) is not None:
             what = (
                 f"{name(record.incarnation)} resumed without what {one.program} sent at {one.call.until:.6f}"
             )

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from math import inf
 from typing import NamedTuple
 
 from aisexec.sim.checkers.calls import Call, ClientHistory, programs
@@ -59,13 +61,27 @@ def read(history: History) -> dict[int, list[Read]]:
     return found
 
 
-def lost_with_readers(history: History) -> int:
-    """Return how many messages may be lost because a client died in a get; with `removal: first`, or its
-    node.
+def first_unexplained(history: History, missing: Iterable[Sent], at: float = inf) -> Sent | None:
+    """Return a missing message that cannot have been lost with a reader by the time `at`, if there is one.
+
+    A get that was never answered may have taken one message from its own queue, if the client died in it, or
+    with `removal: first`, its node.
     """
-    ended = (one for one in programs(history, "msg") if removes_first(history) or _has_died(one))
-    calls = (call for program in ended for call in program.calls.values())
-    return sum(call.request == "msg.get" and call.answer is None for call in calls)
+    using = programs(history, "msg")
+    gets = Counter(
+        call.about[1]
+        for program in using
+        if removes_first(history) or _has_died(program)
+        for call in program.calls.values()
+        if call.request == "msg.get" and call.answer is None and call.called.at <= at
+    )
+    groups = {call.about[0] for one in using for call in one.calls.values() if call.request == "msg.group"}
+    for one in sorted(missing, key=lambda one: one.destination in groups):
+        queues = (queue for queue in +gets if queue == one.destination or one.destination in groups)
+        if (queue := next(queues, None)) is None:
+            return one
+        gets[queue] -= 1
+    return None
 
 
 def _has_died(program: ClientHistory) -> bool:
