@@ -429,6 +429,70 @@ def unknown_to_a_newcomer(history: History) -> None:
     ]
 
 
+def with_votes(votes: Votes, change: Corruption) -> Corruption:
+    """Return `change`, applied to a cluster with these quorum settings."""
+
+    def both(history: History) -> None:
+        change(history)
+        history.votes = votes
+
+    return both
+
+
+def together(*changes: Corruption) -> Corruption:
+    """Return a change that applies all the given ones."""
+
+    def every(history: History) -> None:
+        for change in changes:
+            change(history)
+
+    return every
+
+
+def adding(*records: Record) -> Corruption:
+    """Return a change that appends records."""
+    return lambda history: history.records.extend(records)
+
+
+def setting(**keys: str) -> Corruption:
+    """Return a change that sets configuration keys, whose names have `_` for the first dot."""
+
+    def change(history: History) -> None:
+        history.keys = {
+            **history.keys,
+            **{key.replace("_", ".", 1): text(word) for key, word in keys.items()},
+        }
+
+    return change
+
+
+def paused_holder(history: History) -> None:
+    """Pause node 1 until just before its client uses a lock that node 2's client has got meanwhile."""
+    instead(HANDED_OVER, HANDED_OVER._replace(at=4.595))(history)
+    history.pauses.append((4.57, 4.599, 1))
+
+
+def dead_reader_of(queue: str) -> Corruption:
+    """Return a change that loses a message of the queue `jobs`, and kills a reader of `queue` in a get."""
+    reader = Connected(4.9, B, 97, "msg"), Called(4.9, B, 97, 1, "msg.get", (1, queue))
+    lost = instead(GOT, GOT._replace(error=CsError.TIMEOUT, result=()))
+    return together(lost, adding(*reader, ProgramEnded(4.95, B, 97, "exit")))
+
+
+def unlinking(name: str) -> Corruption:
+    """Return a change that loses a durable write to the checkpoint `db`, and unlinks `name`."""
+    return together(after_a_power_cut(1), adding(*call(3.5, A, 70, 99, "ckpt.unlink", name)))
+
+
+def locked_with_quorum(history: History) -> None:
+    """Let node 1 accept a lock command that both nodes receive, and that no final table shows."""
+    place = history.records.index(IN_STEP[A])
+    history.records.insert(place, QuorumState(1.1, A, PAIR, (1, 2), True, False))
+    history.records += [Connected(6.0, A, 98, "amf"), *call(6.0, A, 98, 1, "amf.order", "lock", "node2")]
+    history.records += sent(6.0, A, 1)
+
+
+RESTARTS = adding(Started(4.0, (3, 0), 0, 1.0), Ended(4.57, (3, 0), "crash"))
 OTHER_TAKER = Answered(4.41, B, 81, 3, OK, ())
 NOT_WHOLE = ServiceSnapshot(
     {CHECKPOINT: CKPT_END[B].content.checkpoints[CHECKPOINT]._replace(complete=False)}, {}, 0
@@ -490,6 +554,23 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      holding(LCK_END, LCK_END.content._replace(relied_on=frozenset({(2, 9)})))),
     ("taken though nobody may have it", lck.keeps.check, lost_for_nobody),
     ("left behind, and given away", lck.orphans.check, left_on_purpose),
+    ("an orphan, and an unrelated exit", lck.orphans.check, together(left_on_purpose, RESTARTS)),
+    ("a command works on, and an unrelated exit", lck.exclusion.check,
+     together(RESTARTS, adding(Notified(HANDED_OVER.at + 0.001, A, 90, "works", LOCK[2:3])))),
+    ("paused, but not fenced", lck.exclusion.check, together(paused_holder, setting(amf_fence="fence_sim"))),
+    ("forgotten with a device", ckpt.quorum.check, with_votes(Votes(device=1.0), under_quorum(1))),
+    ("forgotten with two_node", ckpt.quorum.check, with_votes(Votes(two_node=1.0), under_quorum(1))),
+    ("gone, and another checkpoint unlinked", ckpt.power.check, unlinking("other")),
+    ("gone, and another section deleted", ckpt.power.check,
+     together(after_a_power_cut(1), adding(*call(3.5, A, 70, 99, "ckpt.delete", 1, "db", b"b")))),
+    ("lost, and another queue's reader dead", msg.once.check, dead_reader_of("other")),
+    ("durable state waits with all nodes present", answers.check,
+     together(instead(WRITTEN), setting(ckpt_durable="*"))),
+    ("nobody is active, and another service is locked", amf.repaired.check,
+     left("amf", known(active=0)._replace(suspended=frozenset({"two"})))),
+    ("nobody is active, and all nodes claim to wait", amf.repaired.check,
+     left("amf", known(active=0)._replace(may_assign=False))),
+    ("a command is undone", amf.commands.check, locked_with_quorum),
     ("a job twice", lck.jobs_once.check,
      instead(USED, Notified(4.6, A, 90, "job", (1,)), Notified(4.6, B, 91, "job", (1,)))),
     ("free, and waited for", lck.progress.check,
@@ -538,6 +619,24 @@ def test_correct_history_passes() -> None:
     for check in ALL:
         if check in {bad[1] for bad in BAD}:
             check(good())
+
+
+EXCUSED: list[tuple[str, Checker, Corruption]] = [
+    ("paused without a fence", lck.exclusion.check, paused_holder),
+    ("the checkpoint was unlinked", ckpt.power.check, unlinking("db")),
+    ("the queue's reader died", msg.once.check, dead_reader_of("jobs")),
+    ("a later command reverses it", amf.commands.check,
+     together(locked_with_quorum, adding(Called(7.0, A, 98, 2, "amf.order", ("unlock", "node2"))))),
+    ("the service is locked", amf.repaired.check,
+     left("amf", known(active=0)._replace(suspended=frozenset({"one"})))),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize(("check", "change"), [one[1:] for one in EXCUSED], ids=[one[0] for one in EXCUSED])
+def test_what_is_not_promised_passes(check: Checker, change: Corruption) -> None:
+    history = good()
+    change(history)
+    check(history)
 
 
 def come_late(moment: str) -> History:

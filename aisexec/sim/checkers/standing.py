@@ -96,9 +96,18 @@ def must_have_durable_state(history: History) -> bool:
     """Return True if the nodes that run at the end must be sure to have the newest durable state."""
     if history.votes is not None and not history.votes.provider:
         return False
-    if set(history.alive) >= weights(history).keys():
+    if set(history.alive) >= weights(history).keys() and not history.disks_lost:
         return True
-    return must_serve(history) and is_majority(history, _intact(history, history.alive))
+    return must_serve(history) and _covers(history, _intact(history, history.alive))
+
+
+def _covers(history: History, nodes: Collection[int]) -> bool:
+    """Return True if all other voters together cannot have had quorum."""
+    votes, all_votes = history.votes, weights(history)
+    if votes is not None and (votes.two_node or votes.tie_breaker):
+        return is_majority(history, nodes)
+    device = int(votes is not None and votes.device)
+    return 2 * sum(all_votes[nodeid] for nodeid in nodes) >= sum(all_votes.values()) + device
 
 
 def _intact(history: History, nodes: Collection[int]) -> set[int]:

@@ -116,6 +116,8 @@ class Node:
         self._starts_again = False
         self.synchronised_since = 0.0
         self._lingers_until = 0.0
+        self.owes_snapshot = False
+        """True while `hold` waits for the daemon, which is blocked in the middle of a turn."""
 
     def _new_disk(self) -> Disk:
         disk = Disk(self.world, f"{self.world.seed} {self.nodeid} {self.incarnation[1]}")
@@ -419,8 +421,10 @@ class Node:
         def hold() -> None:
             self.executive.hold(moment)
             self.runner.carry_out()
+            self.owes_snapshot = False
 
         if self.up:
+            self.owes_snapshot = True
             self.process.do(hold)
 
     # The runner's interface to the node.

@@ -288,6 +288,12 @@ class Simulation:
         self._settle(network.now + self.settings.token)  # a final message may still be in flight
         for node in network.nodes.values():
             node.hold("end")
+
+        def is_recorded() -> bool:
+            return not any(node.owes_snapshot for node in network.nodes.values())
+
+        if not is_recorded():
+            network.run(network.now + self.settings.token, self.events_max, is_recorded)
         for node in network.nodes.values():
             node.clients.kill_clients(network.services)
         longest = min(max(map(lifetime, self.plan.steps), default=0.0), REST_MAX)

@@ -14,6 +14,7 @@ from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
 from aisexec.services import lost_nodes, newest_quorum
+from aisexec.services.amf.engine import Amf
 from aisexec.services.cpg import engine as cpg
 from aisexec.services.votequorum import counting as votequorum_counting
 from aisexec.services.votequorum import state as votequorum_state
@@ -567,6 +568,18 @@ def _device_vote_unnoticed() -> Patches:
           "one active", profile="amf")  # fmt: skip
 def _device_older_part_wins() -> Patches:
     return [(newest_quorum.NewestQuorum, "epoch_offset", lambda self, ring_seq: 1)]
+
+
+@mutation("admin-state-forgotten", "a new ring unlocks what operators have locked", "admin commands",
+          profile="world")  # fmt: skip
+def _admin_state_forgotten() -> Patches:
+    synchronised = Amf.on_synchronised
+
+    def forget(self: Amf) -> None:
+        synchronised(self)
+        self.table.admin.clear()
+
+    return [(Amf, "on_synchronised", forget)]
 
 
 @mutation("told-early", "clients see a membership before all services have synchronised", "one moment",

@@ -243,7 +243,8 @@ class _Story:
             self._unplug(away)
         else:
             self._stop(away, "leave")
-        stays = self._pick([node for node in self._up(self.servers) if node != away] or [away])
+        others = [node for node in self._up(self.servers) if node != away] or [away]
+        stays = self.recent[-1] if self.recent[-1] in others else self.draw.choice(others)
         if "maintenance" in self.kinds and self.draw.random() < 0.7:
             self._toggle(stays, "maintenance_on", "maintenance_off", "cluster", self.span - 0.3)
         elif "commands" in self.kinds:
@@ -275,8 +276,8 @@ class _Story:
             if node not in self.down and "lck" in self.workload:
                 self._lock(node, OWNER, node, FOR_EVER, after=0.46)
         for service, draw_steps in (("lck", self._visit), ("ckpt", self._write), ("msg", self._send)):
-            for _ in range(2 if service in self.workload else 0):
-                draw_steps(self.draw.choice(self._up(self.servers)), self.draw.uniform(0.47, self.span))
+            for latest in (0.5, self.span) if service in self.workload else ():
+                draw_steps(self.draw.choice(self._up(self.servers)), self.draw.uniform(0.47, latest))
 
     def _lock(self, node: int, pid: int, owner: int, seconds: float, after: float) -> None:
         self.add("use", node, pid, "lck", after=after)
@@ -293,7 +294,7 @@ class _Story:
             self.add("lck.job", node, pid, 2 * (pid - FIRST_VISITOR), after=after + 0.1)
         else:
             owners = [other for other in (*self.servers, *self.recent[-1:] * 4) if other != node]
-            self._lock(node, pid, self.draw.choice(owners or [node]), 3, after)
+            self._lock(node, pid, self.draw.choice(owners or [node]), self.draw.choice((1, 5)), after)
 
     def _write(self, node: int, after: float) -> None:
         section = self.draw.choice("ab")

@@ -47,9 +47,9 @@ def _had_to_run(history: History, program: ClientHistory, skipped: Notified) -> 
     if began < tenure.verdict.at + wait or tenure.left_at < skipped.at + history.takeover_time:
         return False
     resources = {call.about[1] for call in program.calls.values()}
-    for other in programs(history, "lck"):
+    for other in (one for one in programs(history, "lck") if one is not program):
         asked = (call for call in other.calls.values() if call.request in ("lck.lock", "lck.ask"))
-        if other is not program and any(
+        if any(
             call.about[1] in resources
             and call.called.at < skipped.at
             and (call.request == "lck.ask" or began - wait < call.until)

@@ -1,0 +1,112 @@
+"""The profile `world` draws the clusters that people run, and its plan steps do what they say."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.services.msg.engine import Msg
+from aisexec.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
+from aisexec.sim.cluster.run import Simulation, run
+from aisexec.sim.plans.faults import make_plan
+from aisexec.sim.plans.plan import PlanError, parse
+from aisexec.sim.services.lck import jobs_once
+
+
+def text(nodes: int, steps: str, *, before: str = "", quorum: str = "", heal: float = 12) -> str:
+    """Return a plan whose nodes all start at once, after the steps `before`."""
+    ids = range(1, nodes + 1)
+    head = f"seed 1\nnodes {' '.join(map(str, ids))}\nquorum provider=1 {quorum}\nheal {heal}\n{before}\n"
+    return head + "".join(f"0 start {nodeid}\n" for nodeid in ids) + steps
+
+
+def simulated(plan: str) -> Simulation:
+    simulation = Simulation(parse(plan), trace=False)
+    result = simulation.run()
+    assert not result.failed, result.what
+    return simulation
+
+
+def quorate_rings(simulation: Simulation) -> set[tuple[int, ...]]:
+    records = simulation.network.history.records
+    return {one.members for one in records if isinstance(one, QuorumState) and one.quorate}
+
+
+def test_seeds_draw_every_kind_of_cluster_and_event() -> None:
+    plans = [make_plan(seed, profile="world") for seed in range(200)]
+    verbs = {step.verb for plan in plans for step in plan.steps}
+    assert verbs >= {
+        "corosync",
+        "votes",
+        "token",
+        "rewind",
+        "lose",
+        "pause",
+        "amf.gone",
+        "amf.order",
+        "lck.job",
+    }
+    used = {name for plan in plans for name, value in vars(plan.votes).items() if value}
+    assert used == {"provider", "two_node", "wait_for_all", "device", "tie_breaker"}
+    for plan in plans:
+        assert parse(plan.text()) == plan
+        assert len({step.arguments for step in plan.steps if step.verb == "lose"}) <= 1
+
+
+def test_corosync_node_votes_but_is_not_taken_for_aisexec() -> None:
+    simulation = simulated(text(3, "3 crash 2", before="0 corosync 3"))
+    assert (1, 3) in quorate_rings(simulation)
+    assert simulation.network.nodes[1].executive.sync.aisexec_members == {1}
+    assert Msg.id not in simulation.network.nodes[3].executive.services
+
+
+@pytest.mark.parametrize(("last", "members"), [("", {1}), ("4 without 2 none\n4 leave 2\n6 start 2", {1, 2})])
+def test_node_lacks_a_service_until_it_is_upgraded(last: str, members: set[int]) -> None:
+    simulation = simulated(text(2, last, before=f"0 without 2 {Msg.id}"))
+    assert simulation.network.nodes[1].executive.sync.members_with(Msg.id) == members
+
+
+@pytest.mark.parametrize(
+    ("before", "quorum", "winner"),
+    [("", "tie_breaker=1", 1), ("", "tie_breaker=2", 2), ("0 votes 2 2", "", 2)],
+)
+def test_one_half_wins_an_even_split(before: str, quorum: str, winner: int) -> None:
+    simulation = simulated(text(2, "3 partition 1/2 6", before=before, quorum=quorum))
+    assert quorate_rings(simulation) == {(1, 2), (winner,)}
+
+
+def test_node_with_a_longer_token_timeout_notices_a_partition_later() -> None:
+    records = simulated(text(2, "3 partition 1/2 12", before="0 token 2 4", heal=15)).network.history.records
+    alone = {one.members: one.at for one in records if isinstance(one, Regular) and one.at > 3}
+    assert alone[1,] + 3 < alone[2,]
+
+
+def test_power_cut_takes_ring_ids_back_but_keeps_stored_files() -> None:
+    plan = parse(text(2, "3 leave 2\n5 rewind 1 2\n6 start 1\n7 lose 1\n8 start 1"))
+    assert not run(plan).failed
+    simulation = Simulation(plan, trace=False)
+    network, machine = simulation.network, simulation.network.nodes[1].machine
+    network.run(4.0, simulation.events_max)
+    machine.store("file", b"content")
+    network.run(6.5, simulation.events_max)
+    own = [one for one in network.history.records if one.incarnation[0] == 1]
+    highest = max(one.ring_seq for one in own if isinstance(one, Stored) and one.at < 5)
+    assert [one.ring_seq for one in own if isinstance(one, Started)][-1] < highest
+    assert (machine.has_new_disk, machine.load("file")) == (False, b"content")
+    network.run(8.5, simulation.events_max)
+    assert (machine.has_new_disk, machine.load("file")) == (True, b"")
+
+
+def test_job_that_runs_nowhere_is_a_violation() -> None:
+    history = run(parse(text(2, "9 use 1 11 lck\n9 lck.open 1 11 report\n10 lck.job 1 11 1"))).history
+    jobs_once.check(history)
+    (ran,) = (one for one in history.records if isinstance(one, Notified) and one.event == "job")
+    history.records[history.records.index(ran)] = ran._replace(event="job skipped", content=(1, 10.0))
+    history.index = None
+    with pytest.raises(Violation, match="runs on no node"):
+        jobs_once.check(history)
+
+
+@pytest.mark.parametrize("step", ["token 1 11", "without 1 2", "without 1 x", "corosync 9", "votes 1 -1"])
+def test_invalid_step_is_refused(step: str) -> None:
+    with pytest.raises(PlanError):
+        Simulation(parse(text(2, f"0 {step}")), trace=False)
