@@ -142,6 +142,7 @@ def _serve(
     raise_open_files(log_main)
     sweep(log_main)
     ring_id_file = RingIdFile(state_dir, config.network.nodeid)
+    has_new_disk = not os.path.exists(ring_id_file.path)
     ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
     expected_votes_file = ExpectedVotesFile(state_dir)
     tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
@@ -162,6 +163,7 @@ def _serve(
 
     files = StoredFiles(not_stored)
     machine = LocalMachine(files=files)
+    machine.has_new_disk = has_new_disk
     programs = LazyPrograms(state_dir, lambda *line: logger.log("AMF", *line))
     machine.programs = cast(Programs, programs)
     if active.loaded.amf is not None or programs.left_behind:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from aisexec.host.guard_files import record_of
-from aisexec.services.programs import NoPrograms, ProgramEvent, Programs
+from aisexec.services.programs import Command, NoPrograms, ProgramEvent, Programs
 from aisexec.totem.types import LOG_ERR
 from aisexec_guard.protocol import SOCKET_SUFFIX
 
@@ -46,6 +46,12 @@ class LazyPrograms:
         self._connection = loop, deliver
         if self._guard is not None:
             self._guard.connect(loop, deliver)
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        """Run a command. A cluster without services needs the guard for the first time when it fences."""
+        self.begin()
+        if self._guard is not None:
+            self._guard.run(number, component, command, timeout)
 
     def close(self) -> None:
         """Shut the guard down, if it was started."""

@@ -128,7 +128,7 @@ class LocalMachine:
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
             "AISEXEC_PYTHON": sys.executable,
         }
-        self.is_restarting = False
+        self.is_restarting = self.has_new_disk = False
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""
@@ -138,6 +138,10 @@ class LocalMachine:
         """Write a file in the state directory in the background, because a busy disk may take seconds."""
         self._files.store(name, content)
         return ""
+
+    def is_synced(self, name: str) -> bool:
+        """Return True if the last `store` of this file has reached the disk."""
+        return self._files.is_synced(name)
 
     def journal(self) -> Stored:
         """Read the stored journal. May raise StateError."""

@@ -18,6 +18,8 @@ class StoredFiles:
         """`failed` is called in the writer thread with the file's name and the error."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
+        self._unwritten: set[str] = set()
+        """The files whose last write has failed."""
         self._changed = threading.Lock()
         self._thread: threading.Thread | None = None
 
@@ -40,6 +42,11 @@ class StoredFiles:
                 self._thread = threading.Thread(target=self._run, name="store", daemon=True)
                 self._thread.start()
 
+    def is_synced(self, name: str) -> bool:
+        """Return True if the last content passed to `store` is on the disk."""
+        with self._changed:
+            return name not in self._waiting and name not in self._unwritten
+
     def close(self) -> None:
         """Wait up to CLOSE_TIMEOUT for the pending writes."""
         thread = self._thread
@@ -55,8 +62,11 @@ class StoredFiles:
                 name, content = next(iter(self._waiting.items()))
             try:
                 _replace(name, content)
+                self._unwritten.discard(name)
             except OSError as error:
-                self._failed(f"{name} in the state directory: {error.strerror}")
+                if name not in self._unwritten:  # a service may retry until the disk has room
+                    self._failed(f"{name} in the state directory: {error.strerror}")
+                self._unwritten.add(name)
             with self._changed:
                 if self._waiting[name] is content:
                     del self._waiting[name]

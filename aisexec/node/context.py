@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from typing import Protocol
 
 from aisexec.icmap import Icmap
@@ -211,9 +211,9 @@ class ServiceContext:
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         return self._executive.call_later(delay, callback)
 
-    def report_node_off(self, nodeid: int) -> None:
+    def report_nodes_off(self, nodes: Set[int]) -> None:
         for service in self._executive.services.values():
-            service.on_node_off(nodeid)
+            service.on_nodes_off(nodes)
 
     def report_device_vote(self, votes: bool) -> None:
         for service in self._executive.services.values():

@@ -5,7 +5,7 @@ Services do no I/O. They act only through the `Context` that they are given.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import ClassVar, NamedTuple, Protocol
 
 from aisexec.icmap import Icmap
@@ -170,8 +170,8 @@ class Context(Protocol):
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         """Call `callback` in `delay` seconds, unless the returned alarm is cancelled first."""
 
-    def report_node_off(self, nodeid: int) -> None:
-        """Tell all services that a node is known to be powered off."""
+    def report_nodes_off(self, nodes: Set[int]) -> None:
+        """Tell the quorum provider which absent nodes the ledger knows to be powered off."""
 
     def report_device_vote(self, votes: bool) -> None:
         """Tell all services whether the quorum device votes for this node."""
@@ -308,8 +308,8 @@ class Service:
     def on_quorum_changed(self) -> None:
         """Handle a change of `Context.quorate`."""
 
-    def on_node_off(self, nodeid: int) -> None:
-        """Handle proof, from a fence device or an operator on this node, that a node is powered off."""
+    def on_nodes_off(self, nodes: Set[int]) -> None:
+        """Handle `Context.report_nodes_off`."""
 
     def on_device_voted(self, votes: bool) -> None:
         """Handle a poll of the quorum device. If it does not vote for this node, it may vote for others."""

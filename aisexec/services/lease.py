@@ -35,8 +35,9 @@ def token_timeout(context: Context) -> float:
     return context.map.number("runtime.config.totem.token", 3000) / 1000
 
 
-def lease(context: Context) -> float:
-    """Return the length of a lease in seconds, from the current Totem timeouts."""
+def configured_lease(context: Context) -> float:
+    """Return the lease, in seconds, that this node's Totem timeouts call for. The ledger has to confirm it.
+    """
     consensus = context.map.number("runtime.config.totem.consensus", 3600)
     return lease_length(token_timeout(context), consensus / 1000)
 
@@ -47,6 +48,7 @@ class Lease:
     def __init__(
         self,
         context: Context,
+        length: Callable[[], float],
         is_needed: Callable[[], bool],
         renew: Callable[[int], None],
         over: Callable[[], None],
@@ -54,10 +56,12 @@ class Lease:
     ) -> None:
         """Create a lease that is not running yet.
 
-        `renew` multicasts a number that is later passed to `renewed`; this moves the token even on an idle
-        ring. `over` is called when the lease expires. `lasts` is given each new expiry time.
+        `length` returns its seconds. `renew` multicasts a number that is later passed to `on_renewed`; this
+        moves the token even on an idle ring. `over` is called when the lease expires. `lasts` is given each
+        new expiry time.
         """
         self._context = context
+        self._length = length
         self._is_needed = is_needed
         self._renew = renew
         self._on_expired = over
@@ -91,7 +95,7 @@ class Lease:
     def seconds(self) -> float:
         """Seconds until the lease expires; 0 if other nodes may already have taken over."""
         self._count_token()
-        return max(0.0, self._since + lease(self._context) - self._context.now)
+        return max(0.0, self._since + self._length() - self._context.now)
 
     @property
     def seconds_left(self) -> float:

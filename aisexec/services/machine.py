@@ -55,6 +55,13 @@ class Machine(Protocol):
     def store(self, name: str, content: bytes) -> str:
         """Write a file in the state directory. Return an error text, or "" on success."""
 
+    def is_synced(self, name: str) -> bool:
+        """Return True if the last `store` of this file has reached the disk."""
+
+    @property
+    def has_new_disk(self) -> bool:
+        """True if the daemon started with an empty state directory."""
+
     def journal(self) -> Stored:
         """Return the contents of the journal files at daemon start; empty if there are none."""
 
@@ -89,7 +96,7 @@ class NoMachine:
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
         self.agent_environment: Mapping[str, str] = {}
-        self.is_restarting = False
+        self.is_restarting = self.has_new_disk = False
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:
@@ -98,6 +105,9 @@ class NoMachine:
     def store(self, name: str, content: bytes) -> str:
         self.stored[name] = content
         return ""
+
+    def is_synced(self, name: str) -> bool:
+        return True
 
     def journal(self) -> Stored:
         return EMPTY

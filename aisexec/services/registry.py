@@ -15,6 +15,7 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.evs.engine import Evs
 from aisexec.services.evt.engine import Evt
 from aisexec.services.lck.engine import Lck
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.mon import Mon
 from aisexec.services.msg.engine import Msg
 from aisexec.services.pload import Pload
@@ -32,6 +33,7 @@ SERVICES: tuple[type[Service], ...] = (
     Pload,
     Mon,
     Wd,
+    Ledger,
     Durable,
     Ckpt,
     Evs,

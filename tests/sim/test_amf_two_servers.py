@@ -172,11 +172,14 @@ def test_lost_peer_that_missed_the_removal_of_two_node_is_waited_for():
     assert cluster.runs("db", "alpha")
 
 
-def test_enabling_two_node_takeover_after_the_loss_triggers_the_failover():
+def test_enabling_two_node_takeover_after_the_loss_does_not_take_over():
+    """The lost node still has the old setting, and so keeps its services without a lease."""
     cluster = on_beta()
     cluster.node("beta").power_off()
     cluster.pass_time(20)
     rewrite(cluster, "alpha", {"amf.two_node_takeover": text("yes")})
+    assert not cluster.runs("db", "alpha", within=30.0)
+    assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.runs("db", "alpha")
 
 

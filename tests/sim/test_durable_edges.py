@@ -80,8 +80,7 @@ def test_node_outside_the_view_does_not_claim_to_have_kept_quorum():
     simulation = Simulation(parse(THREE + plan), trace=False)
 
     def pretend_quorum_was_kept():
-        engine(simulation, 3)._kept_quorum = True
-        engine(simulation, 3).on_quorum_changed = lambda: None
+        engine(simulation, 3)._lineage = 12345
 
     simulation.network.later(6.95, pretend_quorum_was_kept)
-    assert not at(simulation, 9.0, lambda: engine(simulation, 3)._kept_quorum)
+    assert at(simulation, 9.0, lambda: engine(simulation, 3)._lineage) is None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.lck.engine import Lck
+from aisexec.services.ledger.engine import Ledger
 from aisexec.sim.cluster.history import Answered, Called, History
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
@@ -125,7 +125,7 @@ def test_locks_of_a_node_declared_down_are_taken_over() -> None:
     node = simulation.network.nodes[1]
 
     def say_so() -> None:
-        node.executive.services[Lck.id].on_node_off(2)
+        assert node.executive.services[Ledger.id].confirm_off(2)
         node.carry_out()
 
     simulation.network.later(9.0, say_so)

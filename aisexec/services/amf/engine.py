@@ -63,6 +63,8 @@ from aisexec.services.base import AnomalyError, Client, Context, Message, Reques
 from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Version
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.programs import Clean, ProgramEvent, Resumed
@@ -81,18 +83,21 @@ class Amf(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, cast("Evt", others[Evt.id]))
+        return cls(context, cast("Evt", others[Evt.id]), cast("Ledger", others[Ledger.id]))
 
-    def __init__(self, context: Context, publisher: Evt) -> None:
+    def __init__(self, context: Context, publisher: Evt, ledger: Ledger) -> None:
         super().__init__(context)
         send = self._send
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
         self.local = local = LocalUnits(context, status.table, send, lambda: self._supervisor.report_if_due())
         self.sync = sync = TableSync(context, status)
-        self._takeover = takeover = Takeover(local.host, status, send, self.on_quorum_changed)
-        self._lost = takeover.lost
-        self._handshake = handshake = Handshake(context, status, takeover.lost, self.on_quorum_changed)
+        self._takeover = takeover = Takeover(context, status, send, ledger)
+        self._ledger = ledger
+        ledger.subscribe(self._on_ledger_changed)
+        self._handshake = handshake = Handshake(
+            context, status, ledger, lambda: self._coordinator.announce_claim()
+        )
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
@@ -153,8 +158,6 @@ class Amf(Service):
         elif isinstance(event, Clean):
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
-            self._takeover.fencing.cancel_all()
-            self._takeover.update_fencing()
         else:
             self.local.on_guard_event(event)
         self._supervisor.after_guard_event()
@@ -232,7 +235,7 @@ class Amf(Service):
             case Hello():
                 self._supervisor.on_hello(sender, message)
             case DaemonRestarting():
-                self._lost.returns(sender)
+                self._ledger.on_restart_announced(sender)
             case LeaseConfirmed():
                 self._maintenance.on_lease_confirmed(sender, message)
             case ReloadApplied():
@@ -277,7 +280,7 @@ class Amf(Service):
             supervisor.on_report_delivered(message)
         match message:
             case NodeLeaving():
-                self._lost.left(sender)
+                self._ledger.leave(sender, Use.SERVICES)
                 updates.release_node(self.table, sender, time, "node left")
             case NodeIdle():
                 updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
@@ -316,23 +319,21 @@ class Amf(Service):
     def _on_admin_state_changed(self) -> None:
         self._maintenance.persist()
         self._service_lease.update_maintenance()
-        self._lost.suspect(self.table.absent_without_lease)
-        self._takeover.update_fencing()
+        self._takeover.update_ledger()
         self._coordinator.restart_startup_timer()
 
     # Quorum, lost nodes and reloads.
 
-    def on_quorum_changed(self) -> None:
+    def _on_ledger_changed(self) -> None:
         self._coordinator.announce_claim()
-
-    def on_node_off(self, nodeid: int) -> None:
-        self._takeover.on_node_off(nodeid)
+        self._takeover.release()
+        if self.status.synchronised and self.table.maintenance:
+            self._service_lease.update_maintenance()
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        self._takeover.on_reconfigured(old, new)
         if new.amf != self.table.cluster:
             self._reload(new.amf)
-        self.on_quorum_changed()
+        self._on_ledger_changed()
 
     def _reload(self, cluster: Cluster) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
@@ -342,6 +343,8 @@ class Amf(Service):
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos)
         self.sync.on_reload()
+        self._takeover.on_reload()
+        self._takeover.update_ledger()
         supervisor.barrier.on_reload()
         self._attributes.fail_pending_writes()
         self.local.load(table)
@@ -362,7 +365,6 @@ class Amf(Service):
     def on_configuration(self, change: Configuration) -> None:
         # From the transitional configuration on, members may deliver different messages, so units hold still.
         self.status.synchronised = self._service_lease.lease.valid = False
-        self._lost.configuration(change)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.reconcile()
@@ -373,7 +375,7 @@ class Amf(Service):
         self._supervisor.readoption.on_new_ring()
         self._supervisor.mismatch.on_new_ring()
         self._handshake.on_new_ring()
-        self.sync.start(ring_id.seq, trans, members)
+        self.sync.start(ring_id.seq, trans)
 
     def sync_process(self) -> bool:
         return self.sync.send_state()
@@ -397,8 +399,11 @@ class Amf(Service):
             self._attributes.fail_pending_writes()
         may_run_services = {nodeid for nodeid, node in table.nodes.items() if node.ready}
         may_run_services.update(*table.orphans.values())
-        for nodeid in self._lost.compare(may_run_services, table.present, merged=merged):
-            updates.release_node(table, nodeid, self.context.wall_time, "node lost")
+        lost = (may_run_services | (set() if merged else self._takeover.lost)) - table.present
+        if not self._ledger.has_provider:
+            for nodeid in sorted(lost):
+                updates.release_node(table, nodeid, self.context.wall_time, "node lost")
+        self._takeover.on_new_ring(lost if self._ledger.has_provider else set())
 
     def _merge(self, winner: Version[SnapshotEntry]) -> None:
         """Adopt the winning table if this node had another, and repeat what that table may lack."""
@@ -415,16 +420,13 @@ class Amf(Service):
             self._maintenance.send_newer_admin_state()
         require_confirmations_again(self.table)
         self.local.resend_reports()
-        # If no member knows of a quorate ring, the startup timeout covers the absent nodes instead.
-        if winner.quorate_ring and not self.sync.is_latest(winner):
-            self._lost.doubt(len(winner.members), learnt=adopts)
 
     def on_synchronised(self) -> None:
         self.status.synchronised = True
         self._outbox.closed = False
         if self.table.cluster.units:
             self._supervisor.send_hello()
-        self.on_quorum_changed()
+        self._coordinator.announce_claim()
         self._attributes.resend()
         self._supervisor.barrier.on_synchronised()
         self._outbox.flush()

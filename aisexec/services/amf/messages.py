@@ -32,7 +32,7 @@ class Go(NamedTuple):
 
     ring: int
     claim: int
-    """A value of `lost_nodes.Claim`: nothing, everything, or only what is already active here."""
+    """A value of `ledger.engine.Claim`: nothing, everything, or only what is already active here."""
 
 
 class EnterPhase(NamedTuple):

@@ -5,7 +5,7 @@ position names the same change everywhere. Each node writes them to its journal 
 sync, and multicasts its disk progress. A client is answered when its change is committed, which means that no
 partition can resume without it. See docs/protocol/services.md.
 
-    view_change, voters     the rules: which nodes may resume, and when a change is committed
+    view_change             the rules: which nodes may resume, and when a change is committed
     agreement               the replicated state of one ring
     writer                  this node's journal
     owner                   the interface of a service with durable state
@@ -15,7 +15,7 @@ partition can resume without it. See docs/protocol/services.md.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import ClassVar
+from typing import ClassVar, cast
 
 from aisexec.icmap import Change, text
 from aisexec.services.base import Context, Message, Service
@@ -24,8 +24,10 @@ from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View
-from aisexec.services.durable.voters import voters
 from aisexec.services.durable.writer import Writer
+from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.messages import UNLISTED, Use
+from aisexec.services.ledger.voters import voters
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
@@ -40,18 +42,18 @@ class Durable(Service):
     subsystem: ClassVar[str] = "DURABLE"
     syncs: ClassVar[bool] = True
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, ledger: Ledger) -> None:
         super().__init__(context)
+        self._ledger = ledger
+        ledger.subscribe(self._on_ledger_changed)
         self._owners: list[Owner] = []
         self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
         self._agreement = Agreement(0, NO_NODES, {}, 0, self._on_view)
         self._statuses: dict[int, Status] = {}
         self._ring_seq = 0
-        self._kept_quorum = False
-        """See ReplicaStatus.kept_quorum."""
-        self._device_refused = False
-        """True while the quorum device withholds its vote from this node."""
-        self._off: frozenset[int] = NO_NODES
+        self._lineage: int | None = None
+        """The ledger's lineage when this node last was a member of a committed view."""
+        self._status_in_flight = 0
         self._wanted = self._forced = False
         self._sent_status: Status | None = None
         """The last status that this node multicast."""
@@ -68,7 +70,7 @@ class Durable(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
         """Return None without a quorum provider, because no node could then tell which state is the newest.
         """
-        return cls(context) if context.options.votequorum else None
+        return cls(context, cast("Ledger", others[Ledger.id])) if context.options.votequorum else None
 
     # ------------------------------------------------------------- interface for other services
 
@@ -189,42 +191,17 @@ class Durable(Service):
         return False
 
     def _on_leave(self, nodeid: int, message: bytes) -> None:
-        if nodeid != self.context.nodeid:
-            self._off |= {nodeid}
+        self._ledger.leave(nodeid, Use.DURABLE)
 
-    def on_node_off(self, nodeid: int) -> None:
-        """Note that an absent node has been fenced."""
-        if nodeid not in self.context.members:
-            self._off |= {nodeid}
+    def _on_ledger_changed(self) -> None:
+        if self._synchronised:
+            self._on_view_committed()
             self._send_status()
-
-    def on_device_voted(self, votes: bool) -> None:
-        """Clear `kept_quorum` if the device withholds its vote: another partition may have resumed with it.
-        """
-        if not votes:
-            self._device_refused, self._kept_quorum = True, False
-            self._send_status()
-        elif self._device_refused:
-            self._device_refused, self._sent_status = False, None  # force a resend; see _restore_kept_quorum
-            self._send_status()
-
-    def _restore_kept_quorum(self, status: Status) -> None:
-        """Set `kept_quorum` again when our own status, sent after the device withheld its vote, is delivered.
-
-        The delivery proves that no node had left this ring in the meantime.
-        """
-        agreement, here = self._agreement, self.context.nodeid
-        view = agreement.view
-        if self._device_refused or self._kept_quorum or status.replica.kept_quorum:
-            return
-        if view is None or not agreement.view_committed:
-            return
-        if here in view.members and not view.others_may_have_quorum(agreement.present):
-            self._kept_quorum, self._off = self.context.quorate, NO_NODES
-            self._send_status()
+            self._report()
+            if self._writer.view is not None:
+                self._ledger.await_nodes(Use.DURABLE, NO_NODES)  # has the ledger fence the suspects
 
     def on_quorum_changed(self) -> None:
-        self._kept_quorum &= self.context.quorate
         self._send_status()
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
@@ -234,8 +211,11 @@ class Durable(Service):
     # ------------------------------------------------------------- sending
 
     def _own_status(self) -> Status:
-        writer = self._writer
-        replica = ReplicaStatus(writer.view, writer.complete, writer.position, self._kept_quorum, self._off)
+        writer, ledger, term = self._writer, self._ledger, self._ledger.term
+        # No other node can have formed a view since this node's, and none can do so now.
+        is_current = self._lineage == ledger.memory.lineage and ledger.claim(Use.DURABLE) is Claim.EVERYTHING
+        off = frozenset(term.absences) - {UNLISTED} if term is not None and is_current else NO_NODES
+        replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
         return Status(
             replica,
             voters(self.context),
@@ -254,6 +234,7 @@ class Durable(Service):
         self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
         if self._status_pending and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
             self._status_pending, self._sent_status = False, own
+            self._status_in_flight += 1
         elif self._status_pending:
             self.context.want_token()
 
@@ -296,10 +277,9 @@ class Durable(Service):
         if status is None:
             self.context.refuse_outdated(nodeid)
         elif self._synchronised:
+            self._status_in_flight -= nodeid == self.context.nodeid and self._status_in_flight > 0
             self._note_writable()
             self._agreement.on_status(nodeid, status)
-            if nodeid == self.context.nodeid:
-                self._restore_kept_quorum(status)
             self._check_members_recorded()
             self._report()
         else:
@@ -325,15 +305,16 @@ class Durable(Service):
             self._writer.on_members_recorded()
 
     def _on_view_committed(self) -> None:
-        """Set `kept_quorum` if this node is a member of the view that was just committed."""
-        view = self._agreement.view
-        if view is not None and self.context.nodeid in view.members and not self._kept_quorum:
-            self._kept_quorum, self._off = self.context.quorate, NO_NODES
+        """Remember the ledger's lineage if this node is a member of the committed view."""
+        view, is_committed = self._agreement.view, self._agreement.view_committed
+        if view is not None and is_committed and self.context.nodeid in view.members and self._ledger.term:
+            self._lineage = self._ledger.memory.lineage
 
     def _on_view(self, view: View, resumes: bool) -> None:
         """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
         self._forced = False
-        self._kept_quorum &= self.context.nodeid in view.members  # the members would not wait for this node
+        if self.context.nodeid not in view.members:
+            self._lineage = None  # the members would not wait for this node
         self._writer.begin(view, self._agreement.position)
         if resumes:
             self._pause_retention()
@@ -349,6 +330,8 @@ class Durable(Service):
 
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
+        if self._ledger.is_deciding or self._status_in_flight:
+            return  # the ledger's decision may make the wait unnecessary
         agreement, nodes = self._agreement, self._awaited
         self._publish(AWAITED_KEY, nodes)
         if nodes:
@@ -378,8 +361,8 @@ class Durable(Service):
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._ring_seq = ring_id.seq
+        self._status_in_flight = 0
         self._statuses, self._sync_sent, self._unsent_progress, self._sent_status = {}, False, None, None
-        self._off -= set(members)
         self._pause_retention()
 
     def sync_process(self) -> bool:

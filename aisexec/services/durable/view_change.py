@@ -17,6 +17,8 @@ from collections.abc import Set as AbstractSet
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from aisexec.services.ledger.voters import VoterSet as VoterSet
+
 Nodes = AbstractSet[int]
 NO_NODES: Final = frozenset[int]()
 
@@ -27,39 +29,6 @@ EPOCH_RINGS: Final = 1 << 40
 """Ring sequence numbers per epoch: see `number_in_epoch`."""
 EPOCH_SECONDS: Final = 256
 EPOCH_MAX: Final = (1 << 24) - 1
-
-
-class VoterSet(NamedTuple):
-    """The votes and the quorum threshold according to one configuration."""
-
-    votes: tuple[tuple[int, int], ...]
-    """Pairs of node id and votes, sorted by node id."""
-    expected: int
-    """Expected votes of the whole cluster, including those of a quorum device."""
-    needed: int
-    """The smallest number of votes that can ever be a quorum."""
-    device: int = 0
-    two_node: bool = False
-    """True if each of two nodes has quorum alone."""
-
-    @property
-    def nodes(self) -> frozenset[int]:
-        """The ids of all configured nodes."""
-        return frozenset(nodeid for nodeid, _ in self.votes)
-
-    def of(self, nodes: Nodes) -> int:
-        """Return the total votes of the given nodes. An unknown node has one vote."""
-        known = dict(self.votes)
-        return sum(known.get(nodeid, 1) for nodeid in nodes)
-
-    @property
-    def total(self) -> int:
-        """The largest number of votes that the cluster can have."""
-        return max(self.expected, self.of(self.nodes) + self.device)
-
-    def others_may_have_quorum(self, nodes: Nodes) -> bool:
-        """Return True if all other nodes, together with the quorum device, could form a quorum."""
-        return self.total - self.of(nodes) >= self.needed
 
 
 class ViewNumber(NamedTuple):
@@ -88,7 +57,7 @@ class View(NamedTuple):
 
     def others_may_have_quorum(self, nodes: Nodes) -> bool:
         """Return True if the nodes outside `nodes` could form a quorum under any of the voter sets."""
-        return any(one.others_may_have_quorum(nodes) for one in self.voter_sets)
+        return not all(one.covers(nodes) for one in self.voter_sets)
 
 
 class ReplicaStatus(NamedTuple):
@@ -141,10 +110,10 @@ def decide(
     behind = members - (with_view - ahead)
     may_resume = (
         bool(sources)
-        and (not behind or any(one.others_may_have_quorum(behind) for one in voter_sets))
+        and (not behind or not all(one.covers(behind) for one in voter_sets))
         and (
             not missing
-            or not any(one.others_may_have_quorum(with_view) for one in voter_sets)
+            or all(one.covers(with_view) for one in voter_sets)
             or any(_rules_out_newer_view(one, missing, voter_sets) for one in current.values())
         )
     )

@@ -14,8 +14,7 @@ docs/protocol/services.md, and the guarantees are in docs/programming/locks.md. 
     leaving             handing locks over at a clean shutdown
     numbers             keeping fencing tokens monotonic across outages
 
-Leases, lost nodes and the state exchange are shared with other services: see `lease`, `lost_nodes` and
-`exchange` in aisexec.services.
+aisexec.services.ledger decides whether this partition may grant, and when a lost node's locks are free.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from functools import partial
-from typing import ClassVar
+from typing import ClassVar, cast
 
 from aisexec.services.base import Client, Context, Message, Request, Service
 from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
@@ -42,10 +41,10 @@ from aisexec.services.lck.requests import GrantPolicy, Requests
 from aisexec.services.lck.sessions import Session
 from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease import Lease
-from aisexec.services.lost_nodes import Claim, LostNodes
+from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.messages import Use
 from aisexec.services.messages import exec_id
 from aisexec.services.options import ExecutiveOptions
-from aisexec.services.precedence import with_newest
 from aisexec.services.serials import MICROSECOND, Key
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -61,8 +60,14 @@ class Lck(Service):
     socket: ClassVar[str | None] = SERVICE_NAME
     syncs: ClassVar[bool] = True
 
-    def __init__(self, context: Context) -> None:
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Ledger", others[Ledger.id]))
+
+    def __init__(self, context: Context, ledger: Ledger) -> None:
         super().__init__(context)
+        self._ledger = ledger
+        ledger.subscribe(self._on_ledger_changed)
         self.table = Table()
         self._numbers = Numbers(context.machine)
         self.table.number = self._numbers.reserved
@@ -78,12 +83,17 @@ class Lck(Service):
         self._requests = Requests(context, self.table, self._outbox, limits, policy)
         self._lease = Lease(
             context,
+            lambda: ledger.lease,
             lambda: self._requests.has_holders,
             lambda number: self._outbox.send(RenewLease(context.wall_time, number)),
             self._on_lease_expired,
         )
         self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
-        self._lost = LostNodes(context, self._send_expire_node, self.on_quorum_changed)
+        self._lost: set[int] = set()
+        """The absent nodes that have resources open in the table."""
+        self._expiring: set[int] = set()
+        """The lost nodes for which this node has sent ExpireNode in this ring."""
+        self._logged_lost: set[int] = set()
         self._leaving: Leaving | None = None
         self._synchronised = False
         """True from the end of synchronisation to the next configuration change.
@@ -137,10 +147,8 @@ class Lck(Service):
         self._reserve_numbers(self.context.wall_time // MICROSECOND)
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Apply new limits and re-evaluate the claim after a reload."""
-        self._lost.reconfigured(old, new)
+        """Apply new limits after a reload."""
         self._requests.limits = read_limits(self.context.map)
-        self.on_quorum_changed()
 
     # ------------------------------------------------------------- clients
 
@@ -235,7 +243,7 @@ class Lck(Service):
         self._notify_clients()
 
     def _on_leave(self, nodeid: int, data: bytes) -> None:
-        self._lost.left(nodeid)
+        self._ledger.leave(nodeid, Use.LOCKS)
         self.table.leave(nodeid, codec.decode_leave(data).time)
         if self._leaving is not None and nodeid == self.context.nodeid:
             self._leaving.phase = Phase.LEFT
@@ -274,27 +282,30 @@ class Lck(Service):
         return self.context.nodeid == min(self.table.present, default=0)
 
     @property
-    def _takes_over(self) -> bool:
-        return self.context.map.text("lck.two_node_takeover") == "yes"
-
-    def _claim(self) -> Claim:
-        """Return which locks this partition may grant."""
-        return self._lost.claim(takes_over=self._takes_over)
-
-    @property
     def _may_be_replaced(self) -> bool:
-        return self._lost.may_be_replaced(takes_over=self._takes_over)
+        return self._ledger.may_be_replaced(Use.LOCKS)
 
     def _on_lease_expired(self) -> None:
         """Tell local holders that their locks are lost, unless no other node can take them over."""
         if self._may_be_replaced:
             self._requests.notify_all_lost()
 
-    def on_quorum_changed(self) -> None:
+    def _on_ledger_changed(self) -> None:
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
-        if self._synchronised and self._is_coordinator:
+        if not self._synchronised or self._ledger.is_deciding:
+            return
+        held_back, self._outbox.closed = self._outbox.closed, False
+        if self._is_coordinator:
             ahead = self.context.newest_quorum.epoch_offset(self._ring_seq) if self.context.quorate else 0
-            self._outbox.send(SetClaim(self.context.wall_time, self._ring_seq, self._claim(), ahead))
+            self._outbox.send(
+                SetClaim(self.context.wall_time, self._ring_seq, self._ledger.claim(Use.LOCKS), ahead)
+            )
+        self._expire_released()
+        if held_back:
+            self._outbox.flush()
+        if self.table.locks and self._ledger.claim(Use.LOCKS) is Claim.NOTHING:
+            waits = ", and for ".join(self._ledger.waiting_for(Use.LOCKS))
+            self.context.log(LOG_WARNING, f"Not granting locks: waiting for {waits}")
 
     def _on_set_claim(self, nodeid: int, data: bytes) -> None:
         message, table = codec.decode_set_claim(data), self.table
@@ -304,55 +315,47 @@ class Lck(Service):
         allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
         if message.epoch_offset:
             self.context.newest_quorum.on_offset(self._ring_seq, message.epoch_offset)
-        if allowed and not own and self._lost.provided:
+        if allowed and not own and self._ledger.has_provider:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
-        granted_all = table.grants_everything
         self._lease.valid = allowed
         table.set_granting(message.time, allowed=allowed, own=own)
-        if own:
-            self._log_lost_peer()
-        elif allowed and not granted_all:
-            self._begin_leases()
+        if allowed:
+            self._log_lost_nodes()
+        self._expire_released()
         self._notify_clients()
 
     def _on_renew_lease(self, nodeid: int, data: bytes) -> None:
         if nodeid == self.context.nodeid:
             self._lease.on_renewed(codec.decode_renew_lease(data).sent_at)
 
-    def _begin_leases(self) -> None:
-        """Start waiting for the leases of lost nodes to expire. A fenced node is expired at once."""
-        for nodeid, seconds in self._lost.begin_leases().items():
-            self._log_lost(nodeid, f"they will be released in {seconds:.1f} s")
-            if nodeid in self._lost.gone:
-                self._send_expire_node(nodeid)
+    def _log_lost_nodes(self) -> None:
+        for nodeid in sorted(self._lost - self._logged_lost):
+            held = sum(lock.key.nodeid == nodeid for _, lock in self.table if lock.number)
+            if held and self._ledger.term is not None:
+                wait = self._ledger.describe_wait(nodeid, Use.LOCKS)
+                self.context.log(
+                    LOG_NOTICE, f"Node {nodeid} was lost while holding {held} locks: waiting for {wait}"
+                )
+        self._logged_lost = set(self._lost)
 
-    def _log_lost_peer(self) -> None:
-        for nodeid in self._lost.since:
-            self._log_lost(nodeid, f"kept until it rejoins or you run `aisexec-amf gone {nodeid}`")
-
-    def _log_lost(self, nodeid: int, what: str) -> None:
-        held = sum(lock.key.nodeid == nodeid for _, lock in self.table if lock.number)
-        if held:
-            self.context.log(LOG_NOTICE, f"Node {nodeid} was lost while holding {held} locks: {what}")
-
-    def _send_expire_node(self, nodeid: int) -> None:
-        if self._synchronised and self.table.grants_everything and self._is_coordinator:
-            self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
+    def _expire_released(self) -> None:
+        """Multicast ExpireNode for each lost node that the ledger has released."""
+        table, ledger = self.table, self._ledger
+        # A coordinator of release 1.3.4 does not hear of the proofs that the ledger has.
+        is_sender = self.context.nodeid == min(table.present & ledger.members, default=None)
+        for nodeid in sorted(self._lost - self._expiring) if is_sender and table.grants_everything else ():
+            if ledger.is_released(nodeid, Use.LOCKS):
+                self._expiring.add(nodeid)
+                self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
 
     def _on_expire_node(self, nodeid: int, data: bytes) -> None:
         message = codec.decode_expire_node(data)
         if message.ring_seq == self._ring_seq and message.lost_nodeid not in self.table.present:
-            self._lost.given_up(message.lost_nodeid)
+            self._lost.discard(message.lost_nodeid)
+            self._ledger.await_nodes(Use.LOCKS, self._lost)
             self.table.leave(message.lost_nodeid, message.time)
             self._quarantine.on_node_expired()
             self._notify_clients()
-
-    def on_node_off(self, nodeid: int) -> None:
-        """Release the locks of a node that is known to be down, without waiting for its lease."""
-        self._lost.off(nodeid)
-        if self._synchronised and self.context.quorate and nodeid not in self.table.present:
-            self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
-        self.on_quorum_changed()
 
     def on_leaving(self) -> bool:
         """Start handing over this node's locks; return True if a Leave message will be sent.
@@ -362,7 +365,7 @@ class Lck(Service):
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if known or self._lost.two_node:
+        if known or self._ledger.is_two_node:
             self._leaving.begin()
             return True
         return False
@@ -382,7 +385,6 @@ class Lck(Service):
         if self._synchronised:
             self._unseen_grants += self.table.waiting
         self.table.is_granting = self._synchronised = self._lease.valid = False
-        self._lost.configuration(change)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         """Hold back outgoing messages and start a new state exchange."""
@@ -423,7 +425,7 @@ class Lck(Service):
             sent.orphan &= self._exchange.quorate_ring <= self._quorate_ring
         elif nodeid in states:
             is_new = bool(self._quorate_ring and not states[nodeid].quorate_ring)
-            sent.orphan |= is_new or not self._lost.provided
+            sent.orphan |= is_new or not self._ledger.has_provider
         return sent
 
     def _close_again(self, left: Iterable[tuple[bytes, Key]]) -> None:
@@ -442,15 +444,10 @@ class Lck(Service):
         known, table.present = table.present, self.context.members_with(SERVICE)
         versions = self._exchange.versions()
         if len(versions) > 1:
-            newest = with_newest(versions, lambda version: (version.quorate_ring,))
-            knowing = sum(len(version.members) for version in newest if version.quorate_ring)
-            knew = any(self.context.nodeid in version.members for version in newest)
-            self._lost.doubt(knowing, learnt=not knew)
             pair = self.context.options.quorum.two_node
             left = [(resource.name, lock.opened) for resource, lock in table if lock.orphan]
-            table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
+            table.replace(merge(versions, keeps_absent=self._ledger.has_provider, keeps_own=pair))
             self._close_again(left)
-            known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}
             self._quarantine.on_merge(versions)
         else:
             self._quarantine.on_nodes_lost(known - table.present)
@@ -460,23 +457,24 @@ class Lck(Service):
         self._unseen_grants = 0
         self.context.newest_quorum.observe(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
-        for nodeid in self._lost.compare(known, table.present, merged=len(versions) > 1):
-            table.leave(nodeid, self.context.wall_time)
-            self._quarantine.on_node_expired()
+        opened = {key.nodeid for resource in table.resources.values() for key in resource.opens}
+        self._lost, self._expiring = opened - table.present, set()
+        self._logged_lost &= self._lost
+        if not self._ledger.has_provider:
+            for nodeid in sorted(self._lost):
+                table.leave(nodeid, self.context.wall_time)
+            self._lost = set()
+        self._quarantine.on_node_expired()
+        self._ledger.await_nodes(Use.LOCKS, self._lost)
 
     def on_synchronised(self) -> None:
-        """Resume sending. Granting resumes when the coordinator's SetClaim is delivered."""
+        """Resume sending once the ledger has decided. Granting resumes when SetClaim is delivered."""
         self._synchronised = True
-        self._outbox.closed = False
         if self._leaving is not None and self._leaving.phase is Phase.LEFT:
             self._send_leave()  # a node that is in the new ring counts as present again
         self._quarantine.on_synchronised(self.context.now)
         self._reconcile()
-        if self._lost.provided and self.table.locks and not self._claim():
-            text = "Not granting locks: unreachable nodes may still hold some"
-            self.context.log(LOG_WARNING, text)
-        self.on_quorum_changed()
-        self._outbox.flush()
+        self._on_ledger_changed()
 
     # ------------------------------------------------------------- the send queue
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.lost_nodes import Claim
+from aisexec.services.ledger.engine import Claim
 from aisexec.services.serials import Key
 
 SERVICE: Final = 21

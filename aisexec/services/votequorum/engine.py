@@ -6,7 +6,7 @@ See votequorum(5) and docs/protocol/totem.md 13.5.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import ClassVar, cast
 
 from aisexec.icmap import Change, u8
@@ -77,8 +77,6 @@ class VoteQuorum(Service):
         self._log_limit = RateLimit(LOG_INTERVAL)
         self._sync_sent = False
         """True once our messages for the current synchronisation have been queued."""
-        self._off: set[int] = set()
-        """Nodes that were declared down and have not been seen since."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
@@ -122,10 +120,9 @@ class VoteQuorum(Service):
         """Stop the client's tracking. A quorum device is dropped only when its poll times out."""
         self._trackers.disconnected(client.id)
 
-    def on_node_off(self, nodeid: int) -> None:
-        """Record a node that is known to be down, and cancel wait_for_all if no other node is missing."""
-        self._off.add(nodeid)
-        missing = self.context.options.addresses.keys() - set(self.ballot.members) - self._off
+    def on_nodes_off(self, nodes: Set[int]) -> None:
+        """Cancel wait_for_all if all missing nodes are known to be off."""
+        missing = self.context.options.addresses.keys() - set(self.ballot.members) - nodes
         if self.ballot.wait_for_all and self.ballot.waiting and not missing:
             self._send_reconfigure(PARAM_CANCEL_WAIT_FOR_ALL, self.context.nodeid, 0)
 
@@ -163,7 +160,6 @@ class VoteQuorum(Service):
         ballot = self.ballot
         ballot.syncing = True
         self._sync_sent = False
-        self._off.difference_update(members)
         if len(members) > 1:
             ballot.us.flags &= ~Flag.FIRST
         gone = [nodeid for nodeid in ballot.members if nodeid not in members]

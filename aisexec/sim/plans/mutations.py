@@ -13,13 +13,14 @@ from typing import Any
 from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
-from aisexec.services import lost_nodes, newest_quorum
+from aisexec.services import newest_quorum
 from aisexec.services.amf.engine import Amf
 from aisexec.services.cpg import engine as cpg
 from aisexec.services.votequorum import counting as votequorum_counting
 from aisexec.services.votequorum import state as votequorum_state
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.plans.mutation import Mutations, Patches
+from aisexec.sim.services.ledger_faults import never_blind
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem import commit, core, interrupted, operational, recovery, ring, stack, wire
 from aisexec.totem._flow_control import FlowControl
@@ -561,7 +562,7 @@ def _dead_vote() -> Patches:
 @mutation("device-vote-unnoticed", "lost nodes that may have had the device's vote are not awaited",
           "one active", "lock exclusion", profile="amf")  # fmt: skip
 def _device_vote_unnoticed() -> Patches:
-    return [(lost_nodes.LostNodes, "_has_device", False)]
+    return never_blind()
 
 
 @mutation("device-older-part-wins", "an older partition with the quorum device's vote may win",

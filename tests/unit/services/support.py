@@ -154,8 +154,8 @@ class StageContext:
     def expect_exit(self, nodeid: int, by: str) -> None:
         self.condemned.append((nodeid, by))
 
-    def report_node_off(self, nodeid: int) -> None:
-        self.known_off.append(nodeid)
+    def report_nodes_off(self, nodes) -> None:
+        self.known_off.extend(nodes)
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self.shutdowns.append((reason, exit_code, leave))

@@ -13,8 +13,8 @@ from aisexec.services.amf.cluster.takeover import Takeover
 from aisexec.services.amf.messages import AdminCommand, Send
 from aisexec.services.amf.names import EntityRef, decode_name, find_entity
 from aisexec.services.base import Client, Context
-from aisexec.services.lease import lease
 from aisexec.services.lease_length import STOPPING
+from aisexec.services.ledger.messages import Use
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import (
@@ -39,6 +39,7 @@ class Commands:
         self._status = status
         self._send = send
         self._takeover = takeover
+        self._ledger = takeover.ledger
 
     def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
         """Return the handlers by request id."""
@@ -72,19 +73,19 @@ class Commands:
             self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.NOT_EXIST))
             return
         lines = []
-        if self._takeover.lost.two_node and not table.may_assign:  # one of two nodes has started alone
+        if self._ledger.is_two_node and not table.may_assign:  # one of two nodes has started alone
             lines += [
                 gone_hint(node.name) for node in table.cluster.nodes if node.nodeid not in table.present
             ]
         lines += why(table, target, self._context.wall_time)
-        lines += [f"Waiting for {progress}." for progress in self._takeover.fencing.progress()]
+        lines += [f"Waiting for {what}." for what in self._ledger.waiting_for(Use.SERVICES)]
         self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, lines))
 
     def _what_if(self, client: Client, message: bytes) -> None:
         request = AMF_WHAT_IF_REQUEST.unpack(message)
         packed = payload(message, AMF_WHAT_IF_REQUEST.size, 4 * request.nodes)
         nodes = struct.unpack(f"<{request.nodes}I", packed)
-        after = round(1000 * (lease(self._context) + STOPPING))
+        after = round(1000 * (self._ledger.lease + STOPPING))
         rows = list(what_if(self._status.table, nodes, after, may_assign=self._may_assign_without(nodes)))
         self._context.respond(client.id, pack_rows(AmfRequest.WHAT_IF, CsError.OK, rows, request.skip))
 
@@ -93,7 +94,7 @@ class Commands:
         options, present = self._context.options, self._status.table.present
         if not options.votequorum:
             return True
-        if self._takeover.lost.two_node:
+        if self._ledger.is_two_node:
             return present.isdisjoint(lost) or self._context.map.text("amf.two_node_takeover") == "yes"
         return len(present.difference(lost)) >= votes_needed(options.quorum.expected_votes, 0)
 
@@ -121,16 +122,21 @@ class Commands:
         node = find_entity(table.cluster, destination) if destination else EntityRef(Entity.NODE, 0)
         if target is None or node is None or node.entity is not Entity.NODE:
             return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
+        if self._ledger.has_provider and not self._context.quorate:
+            text = "this node has no quorum; run the command on a node that has"
+            return Verdict(CsError.BAD_OPERATION, text)
+        needs_lease = self._ledger.may_be_replaced(Use.SERVICES)
+        if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.can_lift_leases:
+            absent = sorted(self._context.options.addresses.keys() - set(self._context.members))
+            names = ", ".join(map(self._ledger.name_of, absent)) or "the absent nodes"
+            text = (
+                f"{names} could get quorum without knowing of the maintenance, and start the services again"
+            )
+            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes have joined")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK:
             self._send(command)
-        if (
-            verdict.error == CsError.TRY_AGAIN
-            and self._context.options.votequorum
-            and not self._context.quorate
-        ):
-            return Verdict(CsError.BAD_OPERATION, f"{verdict.reason}, and cannot finish without quorum")
         return verdict
 
     def _declare_gone(self, name: str) -> Verdict:
@@ -138,14 +144,14 @@ class Commands:
         target = find_entity(self._status.table.cluster, name)
         if target is not None and target.entity is not Entity.NODE:
             return Verdict(CsError.INVALID_PARAM, "only a node can be declared gone")
-        options, lost = self._context.options, self._takeover.lost
-        nodes = {str(nodeid): nodeid for nodeid in (*options.addresses, *lost.since)} | lost.removed
-        nodes.update((text, nodeid) for nodeid, text in options.names.items())
-        nodeid = nodes.get(name) if target is None else target.number
+        nodeid = self._ledger.find_node(name) if target is None else target.number
         if nodeid is None:
             return Verdict(CsError.NOT_EXIST, f"there is no {name}")
         if nodeid in self._context.members:
             return Verdict(CsError.BAD_OPERATION, "the node is still a member of the cluster")
+        if not self._ledger.confirm_off(nodeid):
+            return Verdict(
+                CsError.BAD_OPERATION, "this node has no quorum; run the command on a node that has"
+            )
         self._context.log(LOG_NOTICE, f"An operator has declared node {nodeid} powered off")
-        self._takeover.on_node_off(nodeid)
         return Verdict(CsError.OK)

@@ -6,7 +6,6 @@ lowered will not be promoted, before it continues without that replica.
 
 from __future__ import annotations
 
-from aisexec.services.amf.cluster.fencing import FenceConfig
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.limits import ATTRIBUTE_BYTES_MAX
 from aisexec.services.amf.messages import RestoreAttribute, Send, SetAttribute
@@ -21,6 +20,7 @@ from aisexec.services.amf.table.attributes import (
     unpack_attributes,
 )
 from aisexec.services.base import Client, Context
+from aisexec.services.ledger.fencing import FenceConfig
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_text, unpack_attribute

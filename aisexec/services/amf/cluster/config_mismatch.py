@@ -1,7 +1,7 @@
 """Ring members whose amf.conf differs from the agreed one.
 
 The other nodes treat such a member as lost. It stops its services and sends `MismatchIdle`, after which they
-neither wait for its lease nor fence it. It ignores their messages, so it discards its table as in a restart.
+take them over. It ignores their messages, so it discards its table as in a restart.
 """
 
 from __future__ import annotations
@@ -19,20 +19,15 @@ class ConfigMismatch:
         self._send = send
         self._takeover = takeover
         self._has_sent_idle = False
-        self._idle: set[int] = set()
 
     def on_new_ring(self) -> None:
-        """Stop regarding idle mismatched nodes as gone: they may participate again, here or elsewhere."""
-        self._takeover.lost.gone -= self._idle
-        self._has_sent_idle, self._idle = False, set()
+        """Allow this node to report again that it is idle."""
+        self._has_sent_idle = False
 
     def on_agreement(self) -> None:
-        """Discard the table if this node is mismatched. Otherwise give mismatched nodes time to stop."""
+        """Discard the table if this node is mismatched."""
         table = self._status.table
-        if self._status.participates:
-            for nodeid in table.mismatched:
-                self._takeover.lost.returns(nodeid)
-        else:
+        if not self._status.participates:
             table.reset()
             table.retained, table.admin_time = frozenset(), 0
 
@@ -46,8 +41,6 @@ class ConfigMismatch:
         """Release the services of a mismatched node. Return False if the message is outdated."""
         if message.ring != self._status.ring_seq or nodeid not in self._status.table.mismatched:
             return False
-        self._idle.add(nodeid)
-        self._takeover.lost.gone.add(nodeid)
-        self._takeover.release_gone()
-        self._takeover.update_fencing()
+        self._takeover.idle.add(nodeid)
+        self._takeover.release()
         return True

@@ -15,9 +15,8 @@ from aisexec.services.amf.messages import EnterPhase, Go, ReleaseNode, Send
 from aisexec.services.amf.table import updates
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.base import Context
-from aisexec.services.lease import lease
 from aisexec.services.lease_length import STOPPING
-from aisexec.services.lost_nodes import Claim
+from aisexec.services.ledger.engine import Claim
 from aisexec.services.timers import Alarm
 
 
@@ -39,7 +38,7 @@ class Coordinator:
         self._send = send
         self._sync = sync
         self._takeover = takeover
-        self._lost = takeover.lost
+        self._ledger = takeover.ledger
         self._handshake = handshake
         self._service_lease = service_lease
         self._startup_timer: Alarm | None = None
@@ -47,11 +46,10 @@ class Coordinator:
     def announce_claim(self) -> None:
         """On the coordinator, send `Go` with what this partition may run. A permission waits for hellos."""
         status = self._status
-        if status.synchronised and status.is_coordinator:
+        if status.synchronised and status.is_coordinator and not self._ledger.is_deciding:
             claim = self._takeover.claim()
             if not (claim and self._handshake.is_waiting):
                 self._send(Go(status.ring_seq, claim))
-        self._takeover.update_fencing()
 
     def on_go(self, sender: int, message: Go) -> None:
         """Apply the coordinator's announcement of what this partition may run."""
@@ -59,34 +57,30 @@ class Coordinator:
         if message.ring != status.ring_seq or sender != table.coordinator:
             return
         allowed, was_restricted = message.claim != Claim.NOTHING, table.retained is not None
-        if allowed and self._lost.provided:
+        if allowed and self._ledger.has_provider:
             self._sync.quorate_ring = self._context.newest_quorum.of(status.ring_seq)
         if message.claim == Claim.OWN:
             updates.retain_active(table)
         elif was_restricted:
             updates.lift_retention(table)
-        if allowed and (not table.may_assign or (was_restricted and table.retained is None)):
-            self._takeover.await_leases()
         table.may_assign = allowed
         self._service_lease.lease.valid = allowed and status.synchronised
         self.restart_startup_timer()
         if allowed:
             if table.is_in_maintenance(status.nodeid) and not status.in_maintenance:
                 self._service_lease.update_maintenance()
-            self._takeover.release_gone()
+            self._takeover.log_lost_nodes()
+            self._takeover.release()
 
     def on_release_node(self, message: ReleaseNode, time: int) -> float | None:
         """Free a lost node's assignments. Return the time when it was lost, if that is known."""
         table, nodeid = self._status.table, message.nodeid
         if message.ring != self._status.ring_seq or nodeid in table.present:
             return None
-        lost_at = self._lost.given_up(nodeid)
-        if table.runs_without_lease(nodeid):  # such a node is released only once it is known to be off
-            self._lost.gone.add(nodeid)
         updates.release_node(table, nodeid, time, "node lost")
-        self._takeover.update_fencing()
+        self._takeover.on_released(nodeid)
         self.restart_startup_timer()
-        return lost_at
+        return self._ledger.lost_at(nodeid)
 
     def after_node_report(self, phase_before: Phase) -> None:
         """Advance the startup or lift a two-node restriction, if a node's report has made that possible."""
@@ -110,13 +104,15 @@ class Coordinator:
             self._startup_timer = None
         if table.may_assign and table.phase is not Phase.WORKING and table.cluster.units:
             phase, timeout = Phase(table.phase + 1), table.cluster.startup
-            if phase is Phase.STARTING and self._lost.provided:
+            if phase is Phase.STARTING and self._ledger.has_provider:
                 # A missing node may be active under a table that all members have forgotten in a restart.
-                timeout = max(timeout, lease(self._context) + STOPPING)
+                waited = self._context.now - self._ledger.memory.began_at
+                timeout = max(timeout, self._ledger.lease + STOPPING - waited)
             self._startup_timer = self._context.call_later(timeout, lambda: self._on_startup_timeout(phase))
 
     def _on_startup_timeout(self, phase: Phase) -> None:
         status = self._status
-        blocking = status.table.absent_without_lease - self._lost.gone  # no timeout stops their services
+        # No timeout stops the services of a node without a lease.
+        blocking = not all(map(self._takeover.is_released, status.table.absent_without_lease))
         if status.synchronised and status.is_coordinator and phase > status.table.phase and not blocking:
             self._send(EnterPhase(phase))

@@ -14,9 +14,8 @@ from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.messages import LOW_32_BITS, Hello
 from aisexec.services.base import Context
 from aisexec.services.durable.messages import SERVICE as DURABLE
-from aisexec.services.lease import lease
 from aisexec.services.lease_length import SPARE, STOPPING
-from aisexec.services.lost_nodes import LostNodes
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.timers import Alarm
 
 WAIT_WHILE_LEASES_RUN: Final = SPARE / 2
@@ -30,11 +29,11 @@ class Handshake:
     """Tracks the hellos of the current ring, and calls `on_complete` when the wait for them is over."""
 
     def __init__(
-        self, context: Context, status: NodeStatus, lost: LostNodes, on_complete: Callable[[], None]
+        self, context: Context, status: NodeStatus, ledger: Ledger, on_complete: Callable[[], None]
     ) -> None:
         self._context = context
         self._status = status
-        self._lost = lost
+        self._ledger = ledger
         self._on_complete = on_complete
         self._ring = 0
         self._awaited: set[int] = set()
@@ -65,13 +64,13 @@ class Handshake:
         self._awaited = set(members & self._context.members_with(DURABLE))
         self._ring = self._status.ring_seq & LOW_32_BITS
         self._started_at, self.sent_unsure = self._context.now, False
-        full_wait = lease(self._context) + STOPPING
+        full_wait = self._ledger.lease + STOPPING
         self._set_timeout(full_wait if self._awaited == members else WAIT_WHILE_LEASES_RUN)
 
     def make_hello(self, *, unsure: bool, busy: bool) -> Hello:
         """Return the hello that this node is about to send. `busy` means that something runs here."""
         self.sent_unsure = unsure
-        return Hello(self._ring, unsure, needs_lease=busy and not unsure, doubts=self._lost.doubts)
+        return Hello(self._ring, unsure, needs_lease=busy and not unsure)
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
         """Record a member's hello, unless it was sent for an earlier ring."""
@@ -79,8 +78,6 @@ class Handshake:
             self._received.add(nodeid)
         if not self._awaited or hello.ring != self._ring:
             return
-        if hello.doubts and not self._lost.doubts:
-            self._lost.doubt(0, learnt=False)
         if not hello.unsure:
             self._awaited.discard(nodeid)
         if not self._awaited:

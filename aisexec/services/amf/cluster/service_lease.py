@@ -11,7 +11,8 @@ from aisexec.services.amf.cluster.takeover import Takeover
 from aisexec.services.amf.drivers.environment import Mode
 from aisexec.services.amf.messages import RenewLease, Send
 from aisexec.services.amf.runner.local_units import LocalUnits
-from aisexec.services.lease import Lease, lease
+from aisexec.services.lease import Lease
+from aisexec.services.ledger.messages import Use
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
@@ -41,6 +42,7 @@ class ServiceLease:
         self._on_expired = on_expired
         self.lease = Lease(
             self._context,
+            lambda: takeover.ledger.lease,
             lambda: local.is_busy or self._has_work,
             lambda serial: send(RenewLease(serial)),
             self._on_lease_over,
@@ -62,13 +64,16 @@ class ServiceLease:
         status, before = self._status, self._status.in_maintenance
         if self._readoption.is_pending and not status.is_ready:
             return  # the guard keeps the earlier daemon's lease until the table shows what runs here
-        all_know = status.synchronised and (self._context.quorate or not self._takeover.lost.provided)
-        status.in_maintenance = status.table.is_in_maintenance(status.nodeid) and (before or all_know)
-        if before and not status.in_maintenance and all_know:
+        ledger, is_wanted = self._takeover.ledger, status.table.is_in_maintenance(status.nodeid)
+        if is_wanted:
+            ledger.want_unleased(True)
+        status.in_maintenance = is_wanted and (ledger.is_unleased or not ledger.may_be_replaced(Use.SERVICES))
+        may_act = status.synchronised and (ledger.term is not None or not ledger.has_provider)
+        if before and not status.in_maintenance and may_act:
             self.lease.restart()  # the `Go` that would renew it may not have arrived yet
         if self._readoption.is_pending:
             if status.in_maintenance is not before:
-                self._extend_guard_lease(self._context.rotation_began_at + lease(self._context))
+                self._extend_guard_lease(self._context.rotation_began_at + self._takeover.ledger.lease)
         elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
             self.lease.start()  # it expired while it was not needed
         elif self._guard_lease_end:
@@ -84,7 +89,7 @@ class ServiceLease:
             text = "Lost contact with the other nodes; services keep running, because no node can take over"
             self._context.log(LOG_NOTICE, text)
             return
-        seconds = lease(self._context)
+        seconds = self._takeover.ledger.lease
         text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
         self._context.log(LOG_WARNING, text)
         self._on_expired()

@@ -78,7 +78,7 @@ class Supervisor:
             host.mode = Mode.RUN
         else:
             host.mode = Mode.HOLD
-        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost.since.keys())
+        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
         return released or host.mode is not before
 
     def reconcile(self) -> None:
@@ -95,6 +95,13 @@ class Supervisor:
         is_steady = not (self.readoption.is_pending or self._local.host.mode is Mode.STOP)
         if status.synchronised and status.is_guard_ready and is_steady and not status.in_maintenance:
             self.maintenance.confirm_lease()
+        # The other nodes may rely on this node's lease again once its guard enforces one or runs nothing.
+        has_lease = (
+            status.is_guard_ready and not self.readoption.is_pending
+        ) or not status.table.cluster.units
+        is_wanted = status.in_maintenance or status.table.is_in_maintenance(status.nodeid)
+        if status.synchronised and has_lease and not is_wanted:
+            self._takeover.ledger.want_unleased(False)
 
     def void_assignments(self, reason: str) -> None:
         """Make this node stop everything and then report that it is idle, for the given reason."""
@@ -248,7 +255,7 @@ class Supervisor:
         if is_in_maintenance_by_file(self._status.table, machine.load(ADMIN_STATE_FILE), self._status.nodeid):
             return True  # the guard knows whether a lease applies
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
-        is_safe_from_fencing = self.readoption.has_all_hellos or not takeover.fencing.config.command
+        is_safe_from_fencing = self.readoption.has_all_hellos or not takeover.ledger.fencing.config.command
         return machine.is_restarting and takeover.services_survive_daemon and is_safe_from_fencing
 
     @property

@@ -51,8 +51,6 @@ class TableSync:
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
         """A checksum of the reloads since synchronisation and of their positions among the messages."""
-        self._previous_ring = self._ring = 0
-        self._nobody_joined = False
         self._exchange = self._new_exchange(0, self._origin)
 
     @property
@@ -70,10 +68,8 @@ class TableSync:
 
     # During synchronisation.
 
-    def start(self, ring_seq: int, trans: Sequence[int], members: Sequence[int]) -> None:
+    def start(self, ring_seq: int, trans: Sequence[int]) -> None:
         """Begin the exchange of a new ring. `trans` lists the members that come from this node's old ring."""
-        self._previous_ring, self._ring = self._ring, ring_seq
-        self._nobody_joined = set(members) <= set(trans)
         here = self._context.nodeid
         origin = Origin(0, here)
         if self._origin.ring_seq:  # nodes that have reloaded differently hold different tables
@@ -97,10 +93,6 @@ class TableSync:
         present = frozenset(one for one in self._context.members_with(SERVICE) if digests.get(one) == agreed)
         self._record_mismatches(digests, agreed)
         return Agreement(winner, len(versions) > 1, present, self._digest == agreed)
-
-    def is_latest(self, winner: Version[SnapshotEntry]) -> bool:
-        """Return True if all members come from one quorate ring, so that no newer table can exist."""
-        return self._nobody_joined and winner.quorate_ring >= self._previous_ring
 
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""

@@ -1,143 +1,125 @@
-"""Decides when the services of a lost node may start elsewhere, by the rules of aisexec.services.lost_nodes.
+"""Releases the assignments of lost nodes when the ledger allows it (see aisexec.services.ledger).
 
-A lost node keeps its assignments until it is known to run nothing: its lease has expired, it has been fenced,
-or an operator has declared it gone. Then `ReleaseNode` frees them.
+A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Set
 
-from aisexec.services.amf.cluster.fencing import Fencing
 from aisexec.services.amf.cluster.status import NodeStatus
-from aisexec.services.amf.drivers.environment import Host
 from aisexec.services.amf.messages import ReleaseNode, Send
 from aisexec.services.amf.table.records import Phase
-from aisexec.services.lost_nodes import Claim, LostNodes
-from aisexec.services.options import ExecutiveOptions
+from aisexec.services.base import Context
+from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.messages import Use
 from aisexec.totem.types import LOG_NOTICE
 
 
 class Takeover:
-    """Tracks lost nodes, fences them and releases their assignments.
+    """AMF's questions to the ledger, and the nodes whose release AMF waits for."""
 
-    Calls `on_claim_changed` when the result of `claim` may have changed.
-    """
-
-    def __init__(
-        self, host: Host, status: NodeStatus, send: Send, on_claim_changed: Callable[[], None]
-    ) -> None:
-        self._context = host.context
+    def __init__(self, context: Context, status: NodeStatus, send: Send, ledger: Ledger) -> None:
+        self._context = context
         self._status = status
         self._send = send
-        self._on_claim_changed = on_claim_changed
-        self.lost = LostNodes(host.context, self._on_lease_expired, on_claim_changed)
-        self.fencing = Fencing(host, status, self.on_node_off)
-        self._unleased: set[int] = set()
-        """The lost nodes without a lease that a reload has removed from the table."""
-
-    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Apply new options. This must be called before the table is migrated to the new amf.conf."""
-        self.lost.reconfigured(old, new)
-        staying = {node.nodeid for node in new.amf.nodes}
-        self._unleased = set(filter(self._runs_without_lease, self.lost.since)) - staying
-        if self._status.table.may_assign:
-            self.lost.begin_leases()  # the new options may make an expired lease sufficient
+        self.ledger = ledger
+        self.lost: set[int] = set()
+        """The nodes that may run services according to the table, and are absent or mismatched."""
+        self.idle: set[int] = set()
+        """The mismatched members that have reported in this ring that they run nothing."""
+        self._releasing: set[int] = set()
+        self._logged: set[int] = set()
+        ledger.set_fence_policy(lambda nodeid: status.table.is_in_maintenance(nodeid), self._workload)
 
     def claim(self) -> Claim:
         """Return which services this partition may run."""
-        claim = self.lost.claim(takes_over=self._two_node_takeover)
+        claim = self.ledger.claim(Use.SERVICES)
         return Claim.OWN if claim is Claim.EVERYTHING and self._is_peer_unreported else claim
 
     @property
     def _is_peer_unreported(self) -> bool:
         """True if the other of two nodes has rejoined but has not yet reported what it kept running."""
-        table, lost = self._status.table, self.lost
-        peers_keep_services = lost.provided and lost.two_node and not self._two_node_takeover
+        table = self._status.table
+        peers_keep_services = self.ledger.is_two_node and not self.ledger.may_be_replaced(Use.SERVICES)
         return peers_keep_services and table.phase is Phase.WORKING and bool(table.unreported)
 
     @property
     def may_be_replaced(self) -> bool:
         """True if other nodes take over this node's services once its lease has expired."""
+        if self._status.in_maintenance:
+            return False
         # The peer of a mismatched node still sees it in the ring, and takes over without waiting.
-        takes_over = self._two_node_takeover or not self._status.participates
-        return not self._status.in_maintenance and self.lost.may_be_replaced(takes_over=takes_over)
+        return self.ledger.may_be_replaced(Use.SERVICES) or not self._status.participates
 
     @property
     def services_survive_daemon(self) -> bool:
         """True if this node's services may run without a daemon, as no node takes over within the lease."""
-        return self.lost.provided or self.lost.is_only_node or self._status.in_maintenance
+        return self.ledger.has_provider or self.ledger.is_only_node or self._status.in_maintenance
 
-    @property
-    def _two_node_takeover(self) -> bool:
-        return self._context.map.text("amf.two_node_takeover") == "yes"
+    def on_new_ring(self, lost: Set[int]) -> None:
+        """Start waiting for the nodes that the agreed table counts on and that do not participate."""
+        self.lost, self.idle, self._releasing = set(lost), set(), set()
+        self._logged &= self.lost
+        self.update_ledger()
 
-    def _runs_without_lease(self, nodeid: int) -> bool:
-        return nodeid in self._unleased or self._status.table.runs_without_lease(nodeid)
-
-    def await_leases(self) -> None:
-        """Start waiting for the leases of lost nodes to expire, and log what each failover waits for."""
+    def update_ledger(self) -> None:
+        """Tell the ledger which nodes AMF waits for, so that it fences them."""
         table = self._status.table
-        self._unleased &= self.lost.since.keys()
-        for nodeid, seconds in self.lost.begin_leases().items():
-            name = self._name(nodeid)
-            until_gone = f"until it rejoins or you run `aisexec-amf gone {name}`"
-            outlook = f"fail over in {seconds:.1f} s, when its lease expires"
+        self.ledger.add_names({node.nodeid: node.name for node in table.cluster.nodes})
+        if self.ledger.has_provider:
+            self.lost |= {nodeid for nodeid in table.absent_without_lease if not self.is_released(nodeid)}
+        if table.cluster.units:
+            self.ledger.await_nodes(Use.SERVICES, self.lost)
+        self.ledger.update_fencing()
+
+    def is_released(self, nodeid: int) -> bool:
+        """Return True if a node that does not participate is known to run no services."""
+        if nodeid in self._context.members:
+            return nodeid in self.idle or nodeid not in self._context.aisexec_members
+        # The table also knows of maintenance on nodes of release 1.3.4, which have no ledger.
+        if self._status.table.runs_without_lease(nodeid) and not self.ledger.has_ledger(nodeid):
+            return self.ledger.has_left(nodeid, Use.SERVICES)
+        return self.ledger.is_released(nodeid, Use.SERVICES)
+
+    def release(self) -> None:
+        """Send `ReleaseNode` for each lost node that is known to run nothing."""
+        status, table = self._status, self._status.table
+        # A coordinator of release 1.3.4 does not hear of the proofs that the ledger has.
+        deciders = table.present & self.ledger.members if self.ledger.has_provider else table.present
+        if status.synchronised and table.may_assign and status.nodeid == min(deciders, default=None):
+            for nodeid in sorted(filter(self.is_released, self.lost - self._releasing)):
+                self._releasing.add(nodeid)
+                self._send(ReleaseNode(status.ring_seq, nodeid))
+
+    def on_reload(self) -> None:
+        """Allow the releases in flight to be repeated, because all nodes drop them for their old digest."""
+        self._releasing.clear()
+
+    def on_released(self, nodeid: int) -> None:
+        """Stop waiting for a node whose `ReleaseNode` has been delivered."""
+        self.lost.discard(nodeid)
+        self.update_ledger()
+
+    def log_lost_nodes(self) -> None:
+        """Log, once for each loss, what the failover waits for."""
+        if self.ledger.term is None:
+            return
+        table = self._status.table
+        for nodeid in sorted(self.lost - self._logged):
             if nodeid in table.mismatched:
                 outlook = "fail over when it has stopped them (its amf.conf differs)"
             elif table.is_in_maintenance(nodeid):
                 outlook = "do not fail over, because it is in maintenance"
-            elif self._runs_without_lease(nodeid):
-                outlook = f"may still run without a lease (maintenance), and do not fail over {until_gone}"
-            elif self.lost.is_awaited(nodeid):
-                outlook = f"keep running while its daemon restarts, for at most {seconds:.1f} s"
-            elif self.fencing.config.is_required:
-                outlook = "fail over when it has been fenced"
-            elif table.retained is not None:
-                outlook = f"do not fail over {until_gone}"
-            self._context.log(LOG_NOTICE, f"{name} was lost: its services {outlook}")
+            else:
+                outlook = f"are waiting for {self.ledger.describe_wait(nodeid, Use.SERVICES)}"
+            if not self.is_released(nodeid):
+                self._context.log(
+                    LOG_NOTICE, f"{self.ledger.name_of(nodeid)} was lost: its services {outlook}"
+                )
+        self._logged = set(self.lost)
 
-    def _on_lease_expired(self, nodeid: int) -> None:
-        needs_proof = self.fencing.config.is_required or self._status.table.retained is not None
-        if not (needs_proof or self._runs_without_lease(nodeid)) and self._status.is_coordinator:
-            self._release(nodeid)
-
-    def on_node_off(self, nodeid: int) -> None:
-        """Release a node that has been fenced or that an operator has declared gone."""
-        if nodeid not in self.lost.gone:
-            self.lost.off(nodeid)  # notifies all services, which calls this method again
-            return
-        self._release(nodeid)
-        self._on_claim_changed()
-
-    def release_gone(self) -> None:
-        """On the coordinator, release the nodes that were found to be off while no release could be sent."""
-        for nodeid in self.lost.gone & self.lost.since.keys() if self._status.is_coordinator else ():
-            self._release(nodeid)
-
-    def _release(self, nodeid: int) -> None:
-        if self._status.synchronised and self._status.table.may_assign:
-            self._send(ReleaseNode(self._status.ring_seq, nodeid))
-
-    def update_fencing(self) -> None:
-        """Fence the lost nodes if this node is the coordinator of a quorate ring. Otherwise stop fencing."""
-        status = self._status
-        is_able = status.synchronised and status.is_guard_ready and not status.is_leaving
-        missing = self.lost.missing if is_able and status.is_coordinator and self._context.quorate else ()
-        targets = sorted(nodeid for nodeid in missing if not status.table.is_in_maintenance(nodeid))
-        self.fencing.set_targets({nodeid: self._name(nodeid) for nodeid in targets}, self._fence_delay)
-
-    def _fence_delay(self, nodeid: int) -> float:
-        """Decide a two-node fence race: the node with fewer active services waits, or else the higher id."""
-        if not self.lost.two_node or self._priority(self._status.nodeid) > self._priority(nodeid):
-            return 0.0
-        return self.fencing.config.delay
-
-    def _priority(self, nodeid: int) -> tuple[int, int]:
+    def _workload(self, nodeid: int) -> int:
         table = self._status.table
         units = (table.unit_assignments[unit.number] for unit in table.cluster.units if unit.nodeid == nodeid)
-        return sum(one.may_be_active for assignments in units for one in assignments.values()), -nodeid
-
-    def _name(self, nodeid: int) -> str:
-        names = (node.name for node in self._status.table.cluster.nodes if node.nodeid == nodeid)
-        return next(names, str(nodeid))
+        return sum(one.may_be_active for assignments in units for one in assignments.values())

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from aisexec.services import lost_nodes
-from aisexec.services.amf.cluster.fencing import FenceConfig
 from aisexec.services.amf.cluster.sync import TableSync
 from aisexec.services.amf.cluster.takeover import Takeover
 from aisexec.services.amf.drivers import csi_assignments
@@ -24,8 +22,10 @@ from aisexec.services.amf.runner.unit_state import LocalUnit
 from aisexec.services.amf.runner.unit_steps import UnitSteps
 from aisexec.services.amf.table import reload
 from aisexec.services.amf.table.state import Table
-from aisexec.services.lost_nodes import Claim, LostNodes
+from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.fencing import FenceConfig
 from aisexec.sim.plans.mutation import Mutations, Patches
+from aisexec.sim.services.ledger_faults import keeps_nothing, no_lease
 from aisexec_ipc.layouts.amf import HaState
 
 MUTATIONS = Mutations("amf")
@@ -34,7 +34,7 @@ mutation = MUTATIONS.add
 
 @mutation("amf-no-lease", "a lost node's services fail over without waiting for its lease", "one active")
 def _amf_no_lease() -> Patches:
-    return [(lost_nodes, "lease", lambda context: 0.0), (lost_nodes, "STOPPING", 0.0)]
+    return no_lease()
 
 
 @mutation("amf-quorum-ignored", "every partition starts services", "one active")
@@ -95,10 +95,7 @@ def _amf_fence_not_awaited() -> Patches:
 
 @mutation("amf-lets-go", "with two_node, a node stops its services when its peer is lost", "failover keeps")
 def _amf_lets_go() -> Patches:
-    return [
-        (LostNodes, "may_keep", lambda self: False),
-        (LostNodes, "may_be_replaced", lambda self, *, takes_over: True),
-    ]
+    return keeps_nothing()
 
 
 @mutation("amf-new-name-at-once", "a renamed service starts before the old one has stopped", "one active")

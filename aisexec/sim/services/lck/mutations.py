@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from aisexec.services import lease, lost_nodes
+from aisexec.services import lease
 from aisexec.services.lck import engine, outbox, quarantine, relocks
 from aisexec.services.lck.leaving import Leaving
 from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
-from aisexec.services.lost_nodes import Claim
+from aisexec.services.ledger.engine import Claim
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.lck.program import LckProgram
+from aisexec.sim.services.ledger_faults import keeps_nothing, never_blind, no_lease
 from aisexec_ipc.jobs import Job
 
 MUTATIONS = Mutations("lck")
@@ -20,7 +21,7 @@ mutation = MUTATIONS.add
 
 @mutation("lck-no-lease", "locks of lost nodes are free at once", "lock exclusion")
 def _lck_no_lease() -> Patches:
-    return [(lost_nodes, "lease", lambda context: 0.0), (lost_nodes, "STOPPING", 0.0)]
+    return no_lease()
 
 
 @mutation("lck-never-lost", "clients are not told that their locks are lost", "lock exclusion")
@@ -71,7 +72,7 @@ def _lck_nobody_stops() -> Patches:
 
 @mutation("lck-never-in-doubt", "restarted nodes grant locks without a grace period", "lock exclusion")
 def _lck_never_in_doubt() -> Patches:
-    return [(lost_nodes.LostNodes, "doubt", lambda self, remembering, learnt: None)]
+    return never_blind()
 
 
 @mutation("lck-kept-for-ever", "a released lock can always be retaken locally", "lock exclusion")
@@ -134,10 +135,7 @@ def _lck_own_numbers() -> Patches:
 
 @mutation("lck-lets-go", "with two_node a node loses its locks when its peer is lost", "lock keeps")
 def _lck_lets_go() -> Patches:
-    return [
-        (lost_nodes.LostNodes, "may_keep", lambda self: False),
-        (engine.Lck, "_may_be_replaced", True),
-    ]
+    return keeps_nothing()
 
 
 @mutation("lck-takes-all", "with two_node both halves grant everything", "lock exclusion")

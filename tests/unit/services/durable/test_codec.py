@@ -6,6 +6,7 @@ from aisexec.services.durable import codec
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.messages import DiskProgress, Function, Status
 from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
+from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import RingId
 from tests.unit.services.support import StageContext
 
@@ -50,7 +51,7 @@ def test_view_record_round_trip() -> None:
 
 def test_node_with_an_outdated_status_is_refused() -> None:
     context = StageContext(1)
-    durable = Durable(context)
+    durable = Durable(context, Ledger(context))
     durable.sync_init((), (1, 2, 3), RingId(1, 4))
     on_status = durable.messages()[Function.STATUS].handler
     on_status(2, STATUS_1_3_3)

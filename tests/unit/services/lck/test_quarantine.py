@@ -9,6 +9,8 @@ import pytest
 from aisexec.services.exchange import Origin, State, pack_state
 from aisexec.services.lck.codec import Function, encode
 from aisexec.services.lck.messages import SERVICE, LockRequest, Open
+from aisexec.services.lease_length import STOPPING
+from aisexec.services.ledger.engine import NoLedger
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.types import Configuration, RingId
@@ -21,9 +23,23 @@ AHEAD = 3600 * SECOND
 """How far the clock of node 2 is ahead, in nanoseconds."""
 
 
+class LeaseOnlyLedger(NoLedger):
+    """A ledger that always has quorum, and releases a lost node one lease after the ring has ended."""
+
+    has_provider = True
+    members = frozenset({1})
+
+    def is_released(self, nodeid, use):
+        return self.context.now >= self.context.ring_ended_at + self.lease + STOPPING
+
+    def await_nodes(self, use, nodes):
+        if nodes:
+            self.context.call_later(self.lease + STOPPING + 0.001, self._subscribers[0])
+
+
 class Survivor(Node):
     def __init__(self, flags):
-        super().__init__()
+        super().__init__(LeaseOnlyLedger)
         context = self.context
         context.options = replace(context.options, votequorum=True, quorum=QuorumOptions(expected_votes=1))
         context.quorate = True

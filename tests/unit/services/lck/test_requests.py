@@ -7,6 +7,7 @@ from typing import Any
 from aisexec.services.base import Client
 from aisexec.services.lck.engine import Lck
 from aisexec.services.lck.limits import LCK_CALLS_MAX
+from aisexec.services.ledger.engine import NoLedger
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -23,11 +24,12 @@ SECOND = 10**9
 class Node:
     """A lock service in a ring of one, which delivers its own multicasts on demand."""
 
-    def __init__(self) -> None:
+    def __init__(self, ledger=NoLedger) -> None:
         self.context = StageContext()
         self.context.now = 1.0
         self.context.room = 1_000_000
-        self.lck = Lck(self.context)
+        self.ledger = ledger(self.context)
+        self.lck = Lck(self.context, self.ledger)
         self.handlers = self.lck.requests()
         self.lck.start()
         ring = RingId(1, 4)

@@ -1,24 +1,24 @@
-"""Fencing: powering off a lost node, so that its services can safely start elsewhere.
+"""Fencing: powering off a lost node, so that other nodes can safely take over from it.
 
-With `amf { fence: COMMAND }` in corosync.conf, a lost node's services fail over only after the command has
-succeeded, unless `fence_required: no` also accepts an expired lease. The command is retried until it
-succeeds, the node rejoins, or an operator declares the node gone.
+With `amf { fence: COMMAND }` in corosync.conf, a lost node's services and locks are freed only after the
+command has succeeded, unless `fence_required: no` also accepts an expired lease. The command is retried until
+it succeeds, the node rejoins, or an operator declares the node gone.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Generator, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
-from aisexec.services.amf.cluster.status import NodeStatus
-from aisexec.services.amf.drivers.dispatcher import Steps
-from aisexec.services.amf.drivers.environment import Host
-from aisexec.services.amf.drivers.exit_status import describe_failure
 from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, Agent, read_agent
-from aisexec.services.amf.runner.recovery import Backoff
 from aisexec.services.base import Context
-from aisexec.services.programs import Command
+from aisexec.services.programs import Clean, Command, ProgramEvent, Ran, describe_failure
+from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+
+Steps = Generator[None, Any, Any]
+"""A coroutine that yields to wait, and is resumed with the result of its command, or None after a pause."""
 
 FENCE_TIMEOUT: Final = 60.0
 """Seconds that one run of the fence command may take."""
@@ -33,6 +33,9 @@ STATUS_POLL_INTERVAL: Final = 0.5
 
 SYNC_POLL_INTERVAL: Final = 0.1
 """Seconds between tests of whether a new ring has formed, which shows whether the node is still lost."""
+
+FIRST_REQUEST: Final = 2**60
+"""The lowest number of a guard request for fencing."""
 
 FENCE_RETRY_MIN, FENCE_RETRY_MAX = 2.0, 60.0
 """The bounds, in seconds, of the exponential back-off after a failed fence command."""
@@ -70,42 +73,46 @@ class FenceConfig:
         return ""
 
 
-class Fence:
-    """The attempts to fence one lost node. Calls `on_fenced` when one has succeeded."""
+class Hooks(NamedTuple):
+    """The callbacks that all fence operations share."""
 
-    def __init__(
-        self, host: Host, status: NodeStatus, nodeid: int, name: str, on_fenced: Callable[[int], None]
-    ) -> None:
-        self._host = host
-        self._context = host.context
-        self._config = FenceConfig(host.context)
-        self._status = status
+    may_run: Callable[[], bool]
+    on_fenced: Callable[[int], None]
+    next_request: Callable[[], int]
+
+
+class Fence:
+    """The attempts to fence one lost node."""
+
+    def __init__(self, context: Context, nodeid: int, name: str, hooks: Hooks) -> None:
+        self._context = context
+        self._config = FenceConfig(context)
         self._nodeid = nodeid
         self._name = name
-        self._on_fenced = on_fenced
+        self._may_run, self._on_fenced, self._next_request = hooks
         self.progress = ""
-        """A description of what fencing is waiting for. It is empty once the node is off."""
+        """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
         self.has_succeeded = False
-        self._awaited = 0
+        self.request = 0
+        """The number of the guard request whose result is awaited, or 0."""
+        self._pause: Alarm | None = None
 
     def start(self, delay: float) -> None:
         """Fence the node after `delay` seconds."""
         self._steps = self._run(delay)
-        next(self._steps)
+        self.resume(None)
 
     def cancel(self) -> None:
         """Stop trying to fence the node."""
-        self._host.dispatcher.cancel(self._awaited)
+        if self._pause is not None:
+            self._pause.cancel()
         self._steps.close()
 
-    def _on_event(self, event: Any) -> None:
-        if event.number != self._awaited:
-            return
-        had_succeeded = self.has_succeeded
-        try:
-            self._steps.send(event)
-        except StopIteration:
-            self._awaited = 0
+    def resume(self, result: Ran | None) -> None:
+        """Continue with the result of the awaited command, or after a pause."""
+        had_succeeded, self.request = self.has_succeeded, 0
+        with suppress(StopIteration):
+            self._steps.send(result)
         if self.has_succeeded and not had_succeeded:
             self._on_fenced(self._nodeid)
 
@@ -116,16 +123,16 @@ class Fence:
             self.progress = f"fence_delay before fencing {name}: {race}"
             log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
             yield from self._sleep(delay)
-        backoff = Backoff(FENCE_RETRY_MIN, FENCE_RETRY_MIN, FENCE_RETRY_MAX, 10 * FENCE_RETRY_MAX)
+        pause = FENCE_RETRY_MIN
         log(LOG_NOTICE, f"Fencing {name} (node lost); its services fail over when fencing succeeds")
         self.progress = f"fencing of {name}"
         while problem := (yield from self._power_off()):
-            pause = backoff.next(self._context.now)
             self.progress = f"fencing of {name}, which has failed so far: {problem}"
             until = "fencing succeeds" if self._config.is_required else "its lease expires"
             text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; its services fail over when"
             log(LOG_ERR, f"{text} {until}. If {name} is powered off, run: aisexec-amf gone {name}")
             yield from self._sleep(pause)
+            pause = min(2 * pause, FENCE_RETRY_MAX)
         self.progress, self.has_succeeded = "", True
         log(LOG_NOTICE, f"Fenced {name}")
         agent = read_agent(self._config.command)
@@ -138,7 +145,7 @@ class Fence:
 
     def _power_off(self) -> Steps:
         """Make one attempt. Return why the node cannot be assumed to be off, or an empty string."""
-        while not self._status.synchronised:
+        while not self._may_run():  # the node may be in the ring that is forming
             yield from self._sleep(SYNC_POLL_INTERVAL)
         try:
             agent = read_agent(self._config.command)
@@ -165,8 +172,8 @@ class Fence:
         return (yield from self._execute(command, expected))
 
     def _execute(self, command: Command, expected: int = 0) -> Steps:
-        self._awaited = self._host.dispatcher.register(self._on_event)
-        self._host.programs.run(self._awaited, f"fence={self._name}", command, FENCE_TIMEOUT)
+        self.request = self._next_request()
+        self._context.machine.programs.run(self.request, f"fence={self._name}", command, FENCE_TIMEOUT)
         result = yield
         if result.status == expected and not result.timed_out:
             return ""
@@ -175,36 +182,56 @@ class Fence:
         return f"{command.argv[0]} {describe_failure(result)}"
 
     def _sleep(self, seconds: float) -> Steps:
-        self._awaited = self._host.dispatcher.call_later(self._on_event, seconds)
+        self._pause = self._context.call_later(seconds, lambda: self.resume(None))
         yield
 
 
 class Fencing:
     """The fence operations that this node is running. Calls `on_fenced` for each node that is off."""
 
-    def __init__(self, host: Host, status: NodeStatus, on_fenced: Callable[[int], None]) -> None:
-        self.config = FenceConfig(host.context)
-        self._host = host
-        self._status = status
-        self._on_fenced = on_fenced
+    def __init__(
+        self, context: Context, may_run: Callable[[], bool], on_fenced: Callable[[int], None]
+    ) -> None:
+        self.config = FenceConfig(context)
+        self._context = context
+        self._hooks = Hooks(may_run, on_fenced, self._next_request)
         self._fences: dict[int, Fence] = {}
+        self._last_request = 0
 
-    def progress(self) -> list[str]:
-        """Return a description of each unfinished fence operation."""
-        return [fence.progress for fence in self._fences.values() if fence.progress]
+    def _next_request(self) -> int:
+        """Return a number that is above all of AMF's, and above those of an earlier daemon."""
+        self._last_request = max(self._last_request + 1, FIRST_REQUEST + int(self._context.now * 1e6))
+        return self._last_request
+
+    def progress(self, nodeid: int) -> str:
+        """Return what the fencing of a node is waiting for, or "" if this node is not fencing it."""
+        return self._fences[nodeid].progress if nodeid in self._fences else ""
 
     def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float]) -> None:
         """Fence the nodes in `names`, and cancel the unfinished operations for all other nodes."""
-        for nodeid, fence in list(self._fences.items()):
-            if nodeid not in names and not fence.has_succeeded:
-                self._fences.pop(nodeid).cancel()
+        for nodeid in self._fences.keys() - names.keys():
+            self.cancel(nodeid)
         for nodeid, name in names.items() if self.config.command else ():
             if nodeid not in self._fences or self._fences[nodeid].has_succeeded:
-                fence = self._fences[nodeid] = Fence(self._host, self._status, nodeid, name, self._on_fenced)
+                fence = self._fences[nodeid] = Fence(self._context, nodeid, name, self._hooks)
                 fence.start(delay(nodeid))
 
+    def cancel(self, nodeid: int) -> None:
+        """Stop fencing a node. An operation that has succeeded may still power the node on again."""
+        if nodeid in self._fences and not self._fences[nodeid].has_succeeded:
+            self._fences.pop(nodeid).cancel()
+
     def cancel_all(self) -> None:
-        """Cancel all operations, because the guard that was running their commands has restarted."""
-        for fence in self._fences.values():
-            fence.cancel()
-        self._fences.clear()
+        """Stop all unfinished operations, so that their results are not used as proof."""
+        for nodeid in list(self._fences):
+            self.cancel(nodeid)
+
+    def on_guard_event(self, event: ProgramEvent) -> bool:
+        """Pass on a command's result. Return True if the guard has restarted and so has lost the commands."""
+        for fence in list(self._fences.values()):
+            if isinstance(event, Ran) and event.number == fence.request:
+                fence.resume(event)
+        if isinstance(event, Clean):
+            for nodeid in [nodeid for nodeid, fence in self._fences.items() if fence.request]:
+                self.cancel(nodeid)
+        return isinstance(event, Clean)

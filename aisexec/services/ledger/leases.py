@@ -1,0 +1,244 @@
+"""This node's own record, and the ledger file.
+
+A node may rely on a longer lease, or on having none, only when the disks that record it cover (rule COVER).
+It announces a shorter lease only when its own disk has that, so that a restart cannot bring the longer one
+back (rule RETRACT).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Set
+from functools import reduce
+from typing import Final
+
+from aisexec.services.base import Context
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.messages import (
+    AnnounceLease,
+    LedgerFile,
+    Record,
+    Stored,
+    TermId,
+    TermMessage,
+)
+from aisexec.services.timers import Alarm
+from aisexec.totem.types import LOG_ERR
+
+LEDGER_FILE: Final = "ledger"
+
+SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 5.0
+"""The bounds, in seconds, of the back-off between checks whether the file has reached the disk."""
+
+ACK_DELAY: Final = 0.002
+"""The seconds for which `Stored` waits, so that one message answers the announcements of all members."""
+
+
+class LedgerDisk:
+    """The ledger file. Calls `on_stored` when the latest contents have reached the disk."""
+
+    def __init__(self, context: Context, on_stored: Callable[[], None]) -> None:
+        self._context = context
+        self._on_stored = on_stored
+        self.stored = LedgerFile({})
+        """What is known to be on the disk."""
+        self._written = self.stored
+        self._poll: Alarm | None = None
+
+    def load(self) -> LedgerFile:
+        """Read the file. A damaged one counts as a new disk, which is always safe."""
+        machine = self._context.machine
+        content = machine.load(LEDGER_FILE)
+        if not content:
+            return LedgerFile({}, has_new_disk=machine.has_new_disk)
+        try:
+            self.stored = self._written = codec.decode_file(content)
+        except ValueError as error:
+            text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
+            self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
+            return LedgerFile({}, has_new_disk=True)
+        return self.stored
+
+    @property
+    def is_synced(self) -> bool:
+        """True if the disk has everything that was passed to `store`."""
+        return self._poll is None
+
+    @property
+    def may_rely_on(self) -> list[Record]:
+        """The records on which this node might rely if it restarted now."""
+        return [one.relied for one in (self.stored, self._written) if one.relied is not None]
+
+    def store(self, contents: LedgerFile) -> None:
+        """Start writing the file, unless it has these contents already."""
+        if contents != self._written:
+            self._written = contents
+            self._write(SYNC_POLL_MIN)
+
+    def _write(self, pause: float) -> None:
+        self._context.machine.store(LEDGER_FILE, codec.encode_file(self._written))
+        self._check_later(pause)
+
+    def _check_later(self, pause: float) -> None:
+        if self._poll is not None:
+            self._poll.cancel()
+        self._poll = self._context.call_later(pause, lambda: self._check(pause))
+
+    def _check(self, pause: float) -> None:
+        if self._context.machine.is_synced(LEDGER_FILE):
+            self._poll, self.stored = None, self._written
+            self._on_stored()
+        elif pause < SYNC_POLL_MAX:
+            self._check_later(min(2 * pause, SYNC_POLL_MAX))
+        else:  # the disk may have been full
+            self._write(pause)
+
+
+class Leases:
+    """The records of all nodes as this node knows them, and the protocol by which it changes its own.
+
+    `are_enough` tells whether the disks of some members cover. `on_change` is called when the record on
+    which this node relies may have changed.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        send: Callable[[TermMessage], None],
+        are_enough: Callable[[Set[int]], bool],
+        on_change: Callable[[], None],
+    ) -> None:
+        self._context = context
+        self._send = send
+        self._are_enough = are_enough
+        self._on_change = on_change
+        self._disk = LedgerDisk(context, self._on_disk_stored)
+        self.records: dict[int, Record] = {}
+        self.has_new_disk = False
+        self.wanted = Record()
+        self.relied: Record | None = None
+        """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
+        self.lease_ms = 0
+        """The length of this node's lease. Until one is confirmed, it is the shortest of any known node."""
+        self._given_up = Record()
+        """A longer lease that this node's clients may still be using, until `_given_up_timer` fires."""
+        self._given_up_timer: Alarm | None = None
+        self._term: TermId | None = None
+        self._announced: Record | None = None
+        """The last record that this node has sent in the term, in its hello or in an announcement."""
+        self._awaited: int | None = None
+        """The number of that announcement, once it has been delivered."""
+        self._in_flight = 0
+        self._delivered = self._acknowledged = 0
+        """The numbers of the term's last announcement, and of the last one that this node has answered."""
+        self._stored_by: dict[int, int] = {}
+        self._ack_timer: Alarm | None = None
+
+    def load(self) -> Record:
+        """Read the ledger file. Return the record that this node wanted when it last ran."""
+        stored = self._disk.load()
+        self.records, self.relied, self.has_new_disk = (
+            dict(stored.records),
+            stored.relied,
+            stored.has_new_disk,
+        )
+        new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
+        self.wanted = self.records.get(self._context.nodeid, new_file)
+        return self.wanted
+
+    def want(self, wanted: Record) -> None:
+        """Set the record that this node wants. Whatever that gives up ends at once."""
+        before = self.wanted
+        is_lower = wanted.lease_ms < before.lease_ms or before.unleased not in wanted.unleased
+        self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
+        if self.relied is not None:
+            if wanted.lease_ms < self.relied.lease_ms:
+                self._remember_longer_lease(self.relied.lease_ms)
+            self.relied = _at_most(self.relied, wanted)
+        self._update()
+
+    def _remember_longer_lease(self, lease_ms: int) -> None:
+        if self._given_up_timer is not None:
+            self._given_up_timer.cancel()
+        self._given_up = self._given_up.join(Record(lease_ms))
+        self._given_up_timer = self._context.call_later(
+            self._given_up.lease_ms / 1000, self._forget_longer_lease
+        )
+
+    def _forget_longer_lease(self) -> None:
+        self._given_up, self._given_up_timer = Record(), None
+        self._update()
+
+    def begin_term(self, term: TermId, records: Mapping[int, Record]) -> None:
+        """Adopt the records of a new term."""
+        self._term, self.records, self.has_new_disk = term, dict(records), False
+        self._announced = records.get(self._context.nodeid)
+        self._awaited, self._stored_by = None, {}
+        self._in_flight = self._delivered = self._acknowledged = 0
+        self._update()
+
+    def end_term(self) -> None:
+        """Stop announcing and acknowledging."""
+        self._term = None
+
+    def _update(self) -> None:
+        here, wanted = self._context.nodeid, self.wanted
+        self._extend_lease()
+        # The file has what this node wants, so that a restarted daemon asks for maintenance again.
+        self._disk.store(LedgerFile({**self.records, here: wanted}, self.relied, self.has_new_disk))
+        most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
+        # A version that is not on the disk yet could be used again, with other contents, after a crash.
+        version = self._disk.stored.records.get(here, Record()).version
+        self.records[here] = record = wanted._replace(
+            lease_ms=most.lease_ms, unleased=most.unleased, version=version
+        )
+        known = (one.lease_ms for one in (wanted, *self.records.values()) if one.lease_ms)
+        self.lease_ms = min(known) if self.relied is None else self.relied.lease_ms
+        lacks = self.relied != _at_most(wanted, wanted) and self._awaited is None and not self._in_flight
+        if self._term is not None and (record != self._announced or lacks):
+            self._announced, self._awaited = record, None
+            self._in_flight += 1
+            self._send(AnnounceLease(self._term, record))
+
+    def _extend_lease(self) -> None:
+        """Rely on the latest announcement if enough disks have it, this node's own among them."""
+        if self._term is not None and self._awaited is not None and self._announced is not None:
+            disks = {nodeid for nodeid, count in self._stored_by.items() if count >= self._awaited}
+            if self._context.nodeid in disks and self._are_enough(disks):
+                self.relied = _at_most(self._announced, self.wanted)
+
+    def on_announce_lease(self, sender: int, message: AnnounceLease) -> None:
+        """Record a member's announcement, and acknowledge it once it is on disk."""
+        self._delivered += 1
+        if sender != self._context.nodeid:
+            self.records[sender] = message.record
+        elif self._in_flight:
+            self._in_flight -= 1
+            self._awaited = None if self._in_flight else self._delivered
+        self._update()
+        self._acknowledge_soon()
+
+    def on_stored(self, sender: int, message: Stored) -> None:
+        """Count a member's disk towards this node's announcement."""
+        self._stored_by[sender] = message.announcements
+        if self.relied != _at_most(self.wanted, self.wanted):
+            self._update()
+
+    def _on_disk_stored(self) -> None:
+        self._update()
+        self._acknowledge_soon()
+        self._on_change()
+
+    def _acknowledge_soon(self) -> None:
+        if self._ack_timer is None and self._delivered > self._acknowledged:
+            self._ack_timer = self._context.call_later(ACK_DELAY, self._acknowledge)
+
+    def _acknowledge(self) -> None:
+        self._ack_timer = None
+        if self._term is not None and self._disk.is_synced and self._delivered > self._acknowledged:
+            self._acknowledged = self._delivered
+            self._send(Stored(self._term, self._delivered))
+
+
+def _at_most(record: Record, limit: Record) -> Record:
+    """Return the part of a record on which a node relies, reduced to what `limit` has."""
+    return Record(min(record.lease_ms, limit.lease_ms), record.unleased & limit.unleased)

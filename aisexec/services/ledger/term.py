@@ -1,0 +1,169 @@
+"""`begin_term`: what the members of a quorate ring know when they put their ledgers together.
+
+Every member computes the same term from the same messages. The function follows the action of the same name
+in model/ledger.pml, and the comments name the model's rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Set
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import reduce
+
+from aisexec.services.lease_length import STOPPING
+from aisexec.services.ledger.messages import NO_TERM, UNLISTED, Absence, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.voters import VoterSet
+
+
+class Knowledge(IntEnum):
+    """How much a term knows about the time since the term before it."""
+
+    BLIND = 0
+    """Absent nodes may have had a term of their own, and may have acted in it."""
+    INFORMED = 1
+    """Absent nodes may have had a term of their own, but they had to wait for us and cannot have acted."""
+    COVERED = 2
+    """No other term can have existed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ring:
+    """The membership and configuration under which a term begins."""
+
+    members: frozenset[int]
+    """All members, including those that run corosync or a release without a ledger."""
+    without_ledger: frozenset[int]
+    """The members that run aisexec, but have no ledger."""
+    voters: VoterSet
+    default: Record
+    """The record that is assumed for a node that has not announced one."""
+
+
+@dataclass(slots=True)
+class Term:
+    """A period in which one ring has quorum."""
+
+    id: TermId
+    members: frozenset[int]
+    knowledge: Knowledge
+    previous: TermId
+    """The term that this one continues, or NO_TERM if it is blind."""
+    records: dict[int, Record]
+    absences: dict[int, Absence]
+    """Every node that may exist and is not a member."""
+
+    @property
+    def suspects(self) -> set[int]:
+        """The absent nodes that may hold things which no table shows."""
+        return {nodeid for nodeid, absence in self.absences.items() if absence.is_suspect}
+
+
+def wait_ms(record: Record | None, default: Record) -> int:
+    """Return how long after a node's last token rotation its clients have certainly stopped (rule LEASE)."""
+    lease_ms = record.lease_ms if record is not None and record.lease_ms else default.lease_ms
+    return lease_ms + round(1000 * STOPPING)
+
+
+def cautious_voters(voters: VoterSet, records: Mapping[int, Record]) -> VoterSet:
+    """Lower the quorum to the fewest votes with which any node, present or absent, may consider itself
+    quorate.
+    """
+    return voters._replace(
+        needed=min([voters.needed, *(one.needed for one in records.values() if one.needed)])
+    )
+
+
+def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Term:
+    """Return the term that `begin` starts. `hellos` has the ledger of every member that has one."""
+    everything = _joined_records(hellos)
+    voters = cautious_voters(ring.voters, everything)
+    knowledge, source = _knowledge(begin, hellos, ring, voters)
+    # Rule INFORMED: a blind term trusts no single member's memory.
+    known: Mapping[int, Absence] = source.absences if knowledge else {}
+    records = dict(source.records) if knowledge else everything
+
+    remembered = {nodeid for hello in hellos.values() for nodeid in hello.absences}
+    absent = (ring.voters.nodes | remembered) - ring.members - {UNLISTED}
+    if not ring.voters.nodes:
+        absent |= everything.keys() - ring.members
+    if voters.of(ring.members | absent) + voters.device < voters.total:
+        absent |= {UNLISTED}
+
+    records = {nodeid: records[nodeid] for nodeid in absent & records.keys()}
+    if not knowledge and _may_have_lost_records(hellos, ring, voters):
+        for nodeid in absent - {UNLISTED}:
+            records[nodeid] = records.get(nodeid, ring.default)._replace(unleased=Use.ALL, disk=0)
+    records.update(dict.fromkeys(ring.without_ledger, ring.default))
+    records.update({nodeid: hello.records.get(nodeid, Record()) for nodeid, hello in hellos.items()})
+
+    # A member that comes from another term brings tables of its own, and the services may prefer those.
+    is_merged = any(hello.last_term not in (NO_TERM, source.last_term) for hello in hellos.values())
+    absences = {}
+    for nodeid in absent:
+        # Rule PROOF: what is known about an absent node survives only into an informed term.
+        before = known.get(nodeid)
+        full_wait = wait_ms(records.get(nodeid), ring.default)
+        if before is None:
+            # A covered term knows every node that has been in a term, so any other node holds nothing.
+            is_new = knowledge is Knowledge.COVERED
+            absences[nodeid] = (
+                Absence(0, Use.ALL, False, True) if is_new else Absence(full_wait, is_suspect=True)
+            )
+            continue
+        # Rule EXCLUSIVE: unless the witnesses cover, the other side may believe that it is informed, too.
+        is_suspect = before.is_suspect or is_merged or knowledge is not Knowledge.COVERED
+        # A quorum device may have let the other side renew its lease until we got the vote.
+        keeps_counting = before.has_expired or (knowledge is Knowledge.COVERED and not voters.device)
+        absences[nodeid] = before._replace(
+            wait_ms=before.wait_ms if keeps_counting else full_wait, is_suspect=is_suspect
+        )
+    previous = source.last_term if knowledge else NO_TERM
+    return Term(begin.term, ring.members, knowledge, previous, records, absences)
+
+
+def _joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:
+    """Return each member's own record, and for any other node the most that any member has recorded."""
+    versions: dict[int, list[Record]] = {}
+    for sender, hello in hellos.items():
+        for nodeid, record in hello.records.items():
+            if nodeid == sender or nodeid not in hellos:
+                versions.setdefault(nodeid, []).append(record)
+    return {nodeid: reduce(Record.join, records) for nodeid, records in versions.items()}
+
+
+def _knowledge(
+    begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring, voters: VoterSet
+) -> tuple[Knowledge, Hello]:
+    """Return what the new term knows, and the hello of a member that knows it.
+
+    The witnesses of a term are the voters that have been in no term since. Every later quorum would have
+    included one of them if they cover.
+    """
+    coordinator = hellos[min(hellos)]
+    witnesses: dict[TermId, set[int]] = {}
+    sources: dict[TermId, Hello] = {}
+    for nodeid, hello in sorted(hellos.items()):
+        if hello.last_term != NO_TERM:
+            witnesses.setdefault(hello.last_term, set()).update({nodeid}, hello.escorts & ring.members)
+            sources.setdefault(hello.last_term, hello)
+    for term, nodes in witnesses.items():
+        if voters.covers(nodes, with_device=begin.kept_device_vote and term == coordinator.last_term):
+            return Knowledge.COVERED, sources[term]
+    own: Set[int] = witnesses.get(coordinator.last_term, set())
+    # Nodes that do not cover have to wait for the coordinator's lease, and that has not expired.
+    if own and begin.kept_lease and not voters.others_cover(own):
+        return Knowledge.INFORMED, coordinator
+    return Knowledge.BLIND, coordinator
+
+
+def _may_have_lost_records(hellos: Mapping[int, Hello], ring: Ring, voters: VoterSet) -> bool:
+    """Rule NEW_DISK: return True if a record may be only on absent nodes and on a disk that was replaced.
+
+    Several members that all have new disks are taken to be a new cluster.
+    """
+    new = [nodeid for nodeid, hello in hellos.items() if hello.has_new_disk]
+    if len(new) == len(hellos) > 1:
+        return False
+    # A record needs disks that cover, or all nodes. So another member has it if the others have quorum.
+    return any(voters.others_cover(ring.members - {nodeid}) or len(hellos) == 1 for nodeid in new)

@@ -1,0 +1,76 @@
+"""The votes of a configuration, and the one question that every safety rule asks of them."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from typing import NamedTuple
+
+from aisexec.services.base import Context
+from aisexec.services.votequorum.config import TWO_NODE_KEY
+from aisexec.services.votequorum.options import QuorumOptions
+from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
+
+
+class VoterSet(NamedTuple):
+    """The voters of one configuration."""
+
+    votes: tuple[tuple[int, int], ...]
+    """Pairs of a node id and its votes, sorted."""
+    expected: int
+    """The expected votes of the whole cluster."""
+    needed: int
+    """The fewest votes that can ever give a partition quorum."""
+    device: int = 0
+    """The votes of the quorum device."""
+    two_node: bool = False
+    """True if each node has quorum by itself."""
+
+    @property
+    def nodes(self) -> frozenset[int]:
+        """The ids of all nodes in the nodelist."""
+        return frozenset(nodeid for nodeid, _ in self.votes)
+
+    def of(self, nodes: Set[int]) -> int:
+        """Return the votes of these nodes. A node that is not in the nodelist has one."""
+        known = dict(self.votes)
+        return sum(known.get(nodeid, 1) for nodeid in nodes)
+
+    @property
+    def total(self) -> int:
+        """All votes of the cluster, including those of the quorum device."""
+        return max(self.expected, self.of(self.nodes) + self.device)
+
+    def covers(self, nodes: Set[int], *, with_device: bool = False) -> bool:
+        """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
+        """
+        return self.total - self.of(nodes) - self.device * with_device < self.needed
+
+    def others_cover(self, nodes: Set[int]) -> bool:
+        """Return True if the nodes outside this set cover without the quorum device."""
+        return self.of(nodes) + self.device < self.needed
+
+
+def is_two_node_set(context: Context) -> bool:
+    """Return True if the file or cmap sets `two_node`. Votequorum follows both."""
+    return context.options.quorum.two_node or bool(context.map.number(TWO_NODE_KEY))
+
+
+def voters(context: Context) -> VoterSet:
+    """Return the voters according to this node's configuration."""
+    options, addresses = context.options.quorum, context.options.addresses
+    votes = tuple(
+        (nodeid, context.map.number(f"nodelist.node.{place}.quorum_votes", 1))
+        for place, nodeid in enumerate(addresses)
+    )
+    two_node = is_two_node(is_two_node_set(context), max(len(votes), len(context.members)))
+    device = options.device.votes if options.device is not None else 0
+    needed = _minimum_quorum(options, two_node=two_node)
+    return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
+
+
+def _minimum_quorum(options: QuorumOptions, *, two_node: bool) -> int:
+    if options.last_man_standing or options.allow_downscale:
+        return 1
+    if options.configured_tie_breaker is not TieBreaker.NONE and not two_node:
+        return max(1, options.expected_votes // 2)
+    return votes_needed(options.expected_votes, 0, two_node=two_node)

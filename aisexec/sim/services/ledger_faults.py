@@ -1,0 +1,29 @@
+"""Planted faults in the ledger, which the mutations of locks and AMF share."""
+
+from __future__ import annotations
+
+from aisexec.services.ledger import engine, term
+from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.voters import VoterSet
+from aisexec.sim.plans.mutation import Patches
+
+
+def no_lease() -> Patches:
+    """Release an absent node without waiting for its lease."""
+    return [(module, "wait_ms", lambda record, default: 0) for module in (term, engine)]
+
+
+def never_blind() -> Patches:
+    """Take any witness for enough, so that a term does not wait for nodes that it knows nothing of."""
+    return [(VoterSet, "covers", lambda self, nodes, with_device=False: True)]
+
+
+def keeps_nothing() -> Patches:
+    """Let a node of a `two_node` cluster lose what it holds when its peer is lost."""
+    claim = Ledger.claim
+
+    def all_or_nothing(self: Ledger, use: Use) -> Claim:
+        return Claim.NOTHING if claim(self, use) is Claim.OWN else claim(self, use)
+
+    return [(Ledger, "claim", all_or_nothing), (Ledger, "may_be_replaced", lambda self, use: True)]
