@@ -59,6 +59,9 @@ class Trackers:
         self._contexts: dict[int, int] = {}
         """The context value that each tracker gets with its events, most recent tracker first."""
         self._understand_extra_info: set[int] = set()
+        self._last_ring = ballot.ring_id
+        self._last_quorum: object = None
+        """What trackers were last told. Synchronisation must not repeat a loss that was announced early."""
 
     def __contains__(self, client: int) -> bool:
         return client in self._contexts
@@ -83,12 +86,16 @@ class Trackers:
     def notify_quorum(self) -> None:
         """Send the quorum state and the list of all nodes, dead ones included, to all trackers."""
         entries = self._nodes()
+        news = self._ballot.ring_id, self._ballot.verdict, entries
+        if news == self._last_quorum:
+            return
+        self._last_quorum = news
         for client, context in self._contexts.items():
-            self._context.event(client, pack_quorum(self._ballot.quorate, context, entries))
+            self._context.event(client, pack_quorum(self._ballot.verdict, context, entries))
 
     def notify_quorum_to(self, client: int, context: int) -> None:
         """Send the quorum state to one client, which need not be a tracker."""
-        self._context.event(client, pack_quorum(self._ballot.quorate, context, self._nodes()))
+        self._context.event(client, pack_quorum(self._ballot.verdict, context, self._nodes()))
 
     def _nodes(self) -> list[NodeEntry]:
         ballot = self._ballot
@@ -98,7 +105,10 @@ class Trackers:
         return [NodeEntry(node.nodeid, node.state or 0) for node in nodes]
 
     def notify_members(self) -> None:
-        """Send the ring's members to all trackers."""
+        """Send the ring's members to all trackers, once for each ring."""
+        if self._ballot.ring_id == self._last_ring:
+            return
+        self._last_ring = self._ballot.ring_id
         for client, context in self._contexts.items():
             self.notify_members_to(client, context)
 
@@ -197,7 +207,7 @@ class Clients:
         ballot = self._ballot
         wanted = {
             InfoFlag.TWONODE: ballot.two_node,
-            InfoFlag.QUORATE: ballot.quorate,
+            InfoFlag.QUORATE: ballot.verdict,
             InfoFlag.WAIT_FOR_ALL: ballot.wait_for_all,
             InfoFlag.LAST_MAN_STANDING: ballot.last_man_standing,
             InfoFlag.AUTO_TIE_BREAKER: ballot.tie_breaker is not TieBreaker.NONE,

@@ -12,7 +12,7 @@ from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
 from aisexec_ipc.ratelimit import RateLimit
-from aisexec_ipc.votes import is_two_node, votes_needed
+from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
 WAITING_LINES_MAX: Final = 16
 """Maximum number of distinct vote counts for which the wait_for_all log line is rate-limited separately."""
@@ -69,6 +69,21 @@ class Counting:
         two_node = is_two_node(ballot.two_node, count)
         at_least = 0 if allow_decrease else ballot.quorum
         return votes_needed(highest, total, two_node=two_node, at_least=at_least), total
+
+    def may_be_quorate(self, *, device_awaited: bool) -> bool:
+        """Return False if the ring lacks quorum even with the votes that have not been announced yet."""
+        ballot = self._ballot
+        nodes = [node for nodeid in ballot.members if (node := ballot.voters.get(nodeid)) is not None]
+        if len(nodes) < len(ballot.members) or ballot.master_wins or is_two_node(ballot.two_node, len(nodes)):
+            return True
+        total = sum(node.votes for node in nodes)
+        if device_awaited or ballot.device_casts:
+            total += ballot.voters.device.votes
+        if total >= ballot.quorum:
+            return True
+        if all(node.is_member for node in nodes):
+            return breaks_tie(ballot, total)
+        return ballot.tie_breaker is not TieBreaker.NONE and total >= ballot.us.expected_votes // 2
 
     def expect(self, votes: int) -> None:
         """Set the expected votes of all members. A value of 0 changes nothing."""

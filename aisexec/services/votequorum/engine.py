@@ -171,6 +171,8 @@ class VoteQuorum(Service):
         ballot.previous_members, ballot.members = ballot.members, tuple(members)
         ballot.ring_id = ring_id
         self._device.ring_changed()
+        # Not from here: as in corosync, the log names the new ring before it lists the members.
+        self.context.call_later(0.0, self._announce_certain_loss)
 
     def sync_process(self) -> bool:
         """Send our votes and those of the quorum device, then wait for the device's poll."""
@@ -184,17 +186,28 @@ class VoteQuorum(Service):
                 self.send_device_registration(OPERATION_REGISTER, self._device.name)
             self._trackers.notify_members()
         self._catch_up()
+        self._announce_certain_loss()
         return not self.wants_token and not self._device.holds_up_sync
 
     def sync_activate(self) -> None:
         """Recompute quorum from all members' votes and announce the result."""
         self._counting.recalculate(allow_decrease=False)
+        self.ballot.is_lost_early = False
         self._announce()
         self.ballot.syncing = False
 
+    def _announce_certain_loss(self) -> None:
+        """Announce a loss of quorum before the votes are counted, as new rings may keep preventing that."""
+        if not (self.ballot.syncing and self._quorum_service.quorate):
+            return
+        if not self._counting.may_be_quorate(device_awaited=self._device.awaited):
+            self.ballot.is_lost_early = True
+            self._announce()
+
     def _announce(self) -> None:
         ballot = self.ballot
-        self._quorum_service.set_quorum(ballot.members, ballot.quorate, ballot.ring_id)
+        self._quorum_service.set_quorum(ballot.members, ballot.verdict, ballot.ring_id)
+        self._trackers.notify_members()
         self._trackers.notify_quorum()
 
     # What we send.
@@ -295,6 +308,7 @@ class VoteQuorum(Service):
             self._counting.recalculate(allow_decrease=allow_decrease, by_current_nodes=leaving)
         if ballot.wait_for_all and node.flags & (Flag.QUORATE | Flag.WAIT_FOR_ALL) == Flag.QUORATE:
             self._counting.wait(False)
+        self._announce_certain_loss()
 
     def _apply_nodeinfo(self, node: Voter, info: VoteNodeInfo) -> bool:
         """Apply a node's announced votes and flags. Return True if the quorum threshold may decrease.

@@ -136,6 +136,11 @@ class Ballot:
         self.voters = VoterList(self.us)
         self.quorum = 0
         self.quorate = False
+        self.is_lost_early = False
+        """True from a loss of quorum that was announced during synchronisation until the votes are counted.
+
+        `quorate` is left to the count, because other members read it from our node info.
+        """
         self.members: tuple[int, ...] = ()
         self.previous_members: tuple[int, ...] = ()
         """The members of the previous ring."""
@@ -155,6 +160,11 @@ class Ballot:
         self.lowest = self.highest = -1
         """The lowest and highest signed member ids at the last time the partition was quorate."""
         self.master_wins = False
+
+    @property
+    def verdict(self) -> bool:
+        """True if clients are told that this node is quorate."""
+        return self.quorate and not self.is_lost_early
 
     @property
     def device_casts(self) -> bool:

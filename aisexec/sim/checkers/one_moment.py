@@ -1,6 +1,7 @@
 """Check that no client learns of a new membership before all services on its node are synchronised.
 
-A client that reacts to the notification then sees the state after the change in every service.
+A client that reacts to the notification then sees the state after the change in every service. A loss of
+quorum must not wait, so it is exempt, and so are the older quorum events that are delivered with it.
 """
 
 from __future__ import annotations
@@ -38,12 +39,19 @@ def check(history: History) -> None:
         return
     met: dict[Incarnation, frozenset[int]] = {}
     reached: dict[Incarnation, tuple[int, frozenset[int]]] = {}
+    losses = {
+        (record.at, record.incarnation, record.pid)
+        for record in history.records
+        if isinstance(record, Notified) and record.event == "quorum" and not record.content[0]
+    }
     for record in history.records:
         if isinstance(record, Regular):
             met[record.incarnation] = met.get(record.incarnation, frozenset()) | set(record.members)
         elif isinstance(record, Synchronised):
             reached[record.incarnation] = record.ring.seq, met[record.incarnation]
         elif isinstance(record, Notified) and record.event in RINGS:
+            if record.event == "quorum" and (record.at, record.incarnation, record.pid) in losses:
+                continue
             ring_seq = RINGS[record.event](record.content)
             if ring_seq > reached.get(record.incarnation, (0,))[0]:
                 raise _early(record, f"{record.event} of ring {ring_seq:x}")
