@@ -30,7 +30,9 @@ from aisexec.node.behind_barrier import BehindBarrier
 from aisexec.node.context import Buffers, ServiceContext
 from aisexec.node.effects import (
     CloseClient,
+    Event,
     EventEffect,
+    Events,
     ExecutiveEffect,
     LoggingKeysChanged,
     ReadConfiguration,
@@ -71,6 +73,7 @@ from aisexec.totem.types import (
 )
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import quorum, votequorum
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
 from aisexec_ipc.ratelimit import RateLimit
 
@@ -109,6 +112,8 @@ class Executive(NodeState):
             GROUP_SERVICES, ADMISSION_VISITS * settings.max_messages, EXECUTIVE_OVERHEAD
         )
         self.held = None
+        self._exempt_sockets: frozenset[str] = frozenset()
+        """The sockets whose clients get their events although `held` is in use."""
         self.effects = []
         self.clients = {}
         self._restricted_tables: dict[tuple[int, Rights], int] = {}
@@ -282,9 +287,9 @@ class Executive(NodeState):
         """Emit a client event, or hold it back until synchronisation completes.
 
         A client thus learns of a new membership only when every service answers from the new state, and no
-        service needs to know how far the others are.
+        service needs to know how far the others are. The exception is a loss of quorum: see `decide_quorum`.
         """
-        if self.held is None:
+        if self.held is None or self._is_exempt(event):
             self.emit(event)
             return
         self.multicasts.batch = None
@@ -292,6 +297,21 @@ class Executive(NodeState):
         if len(self.held) > HELD_EVENTS_MAX:
             self._release_events()
             self.held = []
+
+    def _is_exempt(self, event: EventEffect) -> bool:
+        if not self._exempt_sockets or not isinstance(event, Event | Events):
+            return False
+        # All receivers of an event are clients of the same service.
+        known = map(self.clients.get, (event.client,) if isinstance(event, Event) else event.clients)
+        return any(one is not None and one[1].socket in self._exempt_sockets for one in known)
+
+    def _exempt(self, sockets: frozenset[str]) -> None:
+        """Stop holding the events for the clients of these sockets. Those already held go first, in order."""
+        self._exempt_sockets = sockets
+        if sockets and self.held:
+            held, self.held = self.held, []
+            for event in cast("list[EventEffect]", held):
+                self.emit_event(event)
 
     def _release_events(self) -> None:
         held, self.held = self.held, None
@@ -584,7 +604,14 @@ class Executive(NodeState):
         return True
 
     def decide_quorum(self, quorate: bool) -> None:
-        """Implements `Context.decide_quorum`. A node that is still looking for its peers is never quorate."""
+        """Implements `Context.decide_quorum`. A node that is still looking for its peers is never quorate.
+
+        A loss of quorum must not wait for a synchronisation that new rings can interrupt indefinitely. The
+        clients of the quorum services therefore get their events at once, until quorum returns or
+        synchronisation completes.
+        """
+        if quorate != self._has_quorum and self.held is not None:
+            self._exempt(frozenset() if quorate else QUORUM_SOCKETS)
         self._has_quorum = quorate
         quorate = quorate and self.ready
         if quorate != self.quorate:
@@ -612,6 +639,7 @@ class Executive(NodeState):
         for service in self.services.values():
             service.on_synchronised()
         self._release_events()
+        self._exempt(frozenset())
         self._ask_for_token()
         if self.ready:
             self.emit(READY)
@@ -667,6 +695,8 @@ class Executive(NodeState):
         if self._log_limit.allow(f"node {nodeid}", self.now) is not None:
             self.emit(Log("MAIN", LOG_WARNING, f"Dropped from node {nodeid}: {text}"))
 
+
+QUORUM_SOCKETS = frozenset({quorum.SERVICE_NAME, votequorum.SERVICE_NAME})
 
 FIRST_RESTRICTED = 1 << 16
 """The id of the first restricted request table. It is above all service ids."""

@@ -55,6 +55,8 @@ class Quorum(Service):
         self._sync_ring_id = RingId(0, 0)
         self._joined: list[int] = []
         self._left: list[int] = []
+        self._is_nodelist_due = False
+        """True from the start of a ring until its node list has been sent."""
         self._models: dict[int, QuorumModel] = {}
         """The API model of each client that has selected one."""
         self._tracking: list[int] = []
@@ -89,6 +91,7 @@ class Quorum(Service):
         self._joined = [n for n in members if n not in old or n in self._left]
         self._sync_members = tuple(members)
         self._sync_ring_id = ring_id
+        self._is_nodelist_due = True
         self._log_view("Sync members", members)
         if self._joined:
             self._log_view("Sync joined", self._joined)
@@ -97,12 +100,25 @@ class Quorum(Service):
 
     def sync_activate(self) -> None:
         """Adopt the new membership and send the node list to tracking clients of model V1."""
+        self._adopt_ring()
+
+    def _adopt_ring(self) -> None:
+        if not self._is_nodelist_due:
+            return
+        self._is_nodelist_due = False
         self._old_members = self._sync_members
         event = self._nodelist(self._joined, self._left)
         self.context.event_to_all([c for c in self._tracking if self._model(c) is QuorumModel.V1], event)
 
     def set_quorum(self, members: Sequence[int], quorate: bool, ring_id: RingId) -> None:
-        """Apply the quorum provider's decision and notify services and tracking clients."""
+        """Apply the quorum provider's decision and notify services and tracking clients.
+
+        The provider may decide before this service is synchronised, and may then repeat its decision.
+        """
+        if (tuple(members), quorate, ring_id) == (self.members, self.quorate, self._ring_id):
+            return
+        if ring_id == self._sync_ring_id:
+            self._adopt_ring()  # a ring's node list precedes its quorum event
         if quorate and not self.quorate:
             self._log("This node is within the primary component and will provide service.")
         elif self.quorate and not quorate:
