@@ -23,9 +23,16 @@ def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOpt
         unlisted=may_have_others(config),
         links=link_addresses(config.network.knet),
         crypto=None if config.network.knet is None else config.network.knet.crypto,
+        authenticated=is_authenticated(config),
         names={node.nodeid: node.name for node in config.nodes if node.name},
         amf=config.amf,
     )
+
+
+def is_authenticated(config: Effective) -> bool:
+    """Return True if the transport rejects packets from senders that lack the key."""
+    knet = config.network.knet
+    return config.network.security is not None if knet is None else knet.crypto is not None
 
 
 def may_have_others(config: Effective) -> bool:

@@ -48,19 +48,29 @@ class ExecutiveOptions:
     """The addresses of redundant links, by node id and then link number."""
     crypto: object = None
     """The link encryption settings, if they can change at run time. Services only compare them."""
+    authenticated: bool = False
+    """True if packets are authenticated, so that only a holder of the key can send messages to the ring."""
     names: Mapping[int, str] = field(default_factory=dict)
     """The names of the nodes that have one in the nodelist, by node id."""
     keys: Mapping[str, Value] = field(default_factory=dict)
     """The configuration that the daemon starts with, as cmap keys."""
 
     amf: Cluster = NOTHING
-    """The services and nodes that amf.conf defines."""
+    """The services and nodes that amf.conf defines. `Context.options` has the definitions in use instead."""
 
     def addresses_of(self, nodeid: int) -> Mapping[int, str]:
         """Return a node's addresses by link number; empty if it is not in the nodelist."""
         if nodeid in self.links:
             return self.links[nodeid]
         return {0: self.addresses[nodeid]} if nodeid in self.addresses else {}
+
+
+class Setting(NamedTuple):
+    """A setting that a reload compares between nodes."""
+
+    value: str
+    where: str
+    """The file and line, or an empty string for a default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +83,8 @@ class Reconfiguration:
     """The contents of the file as cmap keys."""
     world: object = None
     """Settings for files, sockets and logging. They are opaque here and go back to the event loop."""
+    compared: Mapping[str, Setting] = field(default_factory=dict)
+    """The settings that must be equal on all nodes, by name."""
 
 
 class ConfigResult(NamedTuple):

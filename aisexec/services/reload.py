@@ -5,6 +5,9 @@ requesting node first checks its own file. It then asks all aisexec members to c
 corosync ignores. Only if all files are valid does it multicast the reload, and each node applies the checked
 configuration at that point in the total order.
 
+Each verdict also carries a summary of the settings that all nodes must share, and the reload is refused if
+they differ. A new amf.conf then takes effect through the definitions service.
+
 A reload without a preceding check comes from a corosync node. Each node then reads and applies its own file,
 as corosync does.
 """
@@ -13,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple, cast
 
 from aisexec.icmap import Icmap, i32, text
 from aisexec.limits import (
@@ -24,6 +27,14 @@ from aisexec.limits import (
     RELOAD_REQUESTS_MAX,
 )
 from aisexec.services.base import AnomalyError, Context, Message, Service
+from aisexec.services.definitions.comparison import (
+    Summary,
+    differences,
+    pack_summary,
+    summarise,
+    unpack_summary,
+)
+from aisexec.services.definitions.engine import Definitions
 from aisexec.services.messages import (
     CFG_RELOAD_CONFIG,
     RELOAD_CHECK,
@@ -38,7 +49,7 @@ from aisexec.services.messages import (
 )
 from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.timers import Alarm
-from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.ratelimit import RateLimit
 
@@ -53,6 +64,11 @@ RELOAD_ERROR = "config.reload_error_message"
 
 ERROR_SIZE_MAX = 1000
 """Maximum length of the text in RELOAD_ERROR, in characters."""
+
+NOT_IN_USE = (
+    "corosync.conf was reloaded, but the new amf.conf is not in use, because this node has no quorum or the"
+    " membership has just changed. Reload again when the cluster has quorum."
+)
 
 Answer = Callable[[CsError], None]
 
@@ -78,7 +94,11 @@ class Round:
     """The result of checking our own file. Other nodes are asked only if it is valid."""
     waiting: set[int] = field(default_factory=set)
     """The aisexec members that have not yet reported on their files."""
+    summaries: dict[int, Summary] = field(default_factory=dict)
+    """The summaries of the members whose files are valid. Older releases send none."""
     ordered: bool = False
+    applied: bool = False
+    """True once the reload has been delivered. Its amf.conf may still be waiting for the members' votes."""
     alarm: Alarm | None = None
 
 
@@ -96,8 +116,12 @@ class Reload(Service):
     name: ClassVar[str] = "aisexec configuration check"
     subsystem: ClassVar[str] = "CFG"
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, definitions: Definitions | None = None) -> None:
+        """Without `definitions`, files are not compared and each node uses its own amf.conf."""
         super().__init__(context)
+        self._definitions = definitions
+        if definitions is not None:
+            definitions.on_progress = self._answer_if_done
         self._round: Round | None = None
         self._number = 0
         self._next: list[Answer] = []
@@ -115,6 +139,10 @@ class Reload(Service):
         self._log_limit = RateLimit(LOG_INTERVAL)
         self._broken = RateLimit(LOG_INTERVAL)
         self._counts = {"reloads": 0, "reloads_refused": 0, "reload_files_broken": 0}
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Definitions | None", others.get(Definitions.id)))
 
     def messages(self) -> Mapping[int, Message]:
         return {
@@ -196,11 +224,51 @@ class Reload(Service):
                 " configuration file. Nothing has changed on any node.",
             )
             self._refuse(CsError.INVALID_PARAM)
-        elif not ours.waiting:
+            return
+        if summary := unpack_summary(message[RELOAD_VERDICT.size :]):
+            ours.summaries[nodeid] = summary
+        if not ours.waiting:
+            self._compare(ours)
+
+    @property
+    def _compares(self) -> bool:
+        return self._definitions is not None and self._definitions.is_shared
+
+    def _compare(self, ours: Round) -> None:
+        """Send the reload if the members' files agree. Otherwise refuse it, and name the differences."""
+        context, good = self.context, ours.result.reconfiguration if ours.result is not None else None
+        assert good is not None
+        summaries = {context.nodeid: summarise(good)}
+        summaries |= sorted(ours.summaries.items())
+        found = differences(summaries, context.options.names) if self._compares else []
+        if not found:
             self._send_reload(ours)
+            return
+        refusal = "The nodes' configuration files differ, so nothing has changed on any node."
+        advice = "Make the files equal, and reload again."
+        for line in found[:RELOAD_ERRORS_LOGGED_MAX]:
+            context.log(LOG_ERR, line)
+        context.log(LOG_ERR, f"Configuration not reloaded. {refusal} {advice}")
+        publish_error(context.map, [refusal, *found, advice])
+        self._refuse(CsError.INVALID_PARAM)
+
+    def _answer_if_done(self) -> None:
+        ours, definitions = self._round, self._definitions
+        if ours is not None and ours.applied and not (definitions and definitions.is_change_pending):
+            self._answer()
+
+    def _answer(self) -> None:
+        """Report that the reload has been applied, with a warning if its amf.conf has not."""
+        if self._definitions is not None and not self._definitions.is_file_in_use:
+            self.context.log(LOG_WARNING, NOT_IN_USE)
+            publish_error(self.context.map, [NOT_IN_USE])
+        self._end(CsError.OK)
 
     def _on_timeout(self, ours: Round) -> None:
         if self._round is not ours:
+            return
+        if ours.applied:
+            self._answer()
             return
         why = "Nothing has changed on any node."
         if not ours.ordered:
@@ -252,9 +320,11 @@ class Reload(Service):
     def _send_verdict(self, requester: int, number: int, result: ConfigResult) -> None:
         text = "\n".join(result.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
         count = 0 if result.reconfiguration is not None else max(1, len(result.errors))
-        header = self.header(VERDICT, RELOAD_VERDICT.size)
+        good = result.reconfiguration
+        summary = pack_summary(summarise(good)) if good is not None and self._compares else b""
+        header = self.header(VERDICT, RELOAD_VERDICT.size + len(summary))
         verdict = ReloadVerdict(header, requester, number, count, text)
-        self._send(requester, RELOAD_VERDICT.pack(verdict))
+        self._send(requester, RELOAD_VERDICT.pack(verdict) + summary)
 
     # ------------------------------------------------------------- reading our file for other nodes
 
@@ -312,12 +382,13 @@ class Reload(Service):
         if nodeid == self.context.nodeid and ours is not None and ours.ordered and ours.number == number:
             good = ours.result.reconfiguration if ours.result is not None else None
             assert good is not None
-            error = CsError.LIBRARY  # the requester needs an answer even if applying fails
             try:
                 self._apply(good)
-                error = CsError.OK
-            finally:
-                self._end(error)
+            except Exception:
+                self._end(CsError.LIBRARY)  # the requester needs an answer even if applying fails
+                raise
+            ours.applied = True
+            self._answer_if_done()
             return
         checked = self._checked.get(nodeid)
         if checked is not None and checked.round == number and checked.result is not None:
@@ -337,7 +408,10 @@ class Reload(Service):
 
     def _apply(self, reconfiguration: Reconfiguration) -> None:
         self._counts["reloads"] += 1
-        self.context.reconfigure(reconfiguration)
+        if self._definitions is None:
+            self.context.reconfigure(reconfiguration)
+        else:
+            self._definitions.reload(reconfiguration)
 
     def _log_broken(self, result: ConfigResult, *, limited: bool = False) -> None:
         """Log the errors in our file. `limited` rate-limits this, for checks that a peer can repeat."""
@@ -366,7 +440,7 @@ class Reload(Service):
             return
         others = set(self.context.aisexec_members) - {self.context.nodeid}
         # Ask everyone again: a node that was away in between has forgotten the request.
-        ours.waiting = others
+        ours.waiting, ours.summaries = others, {}
         if others:
             self._send_check(ours)
         else:

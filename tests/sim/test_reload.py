@@ -57,11 +57,11 @@ def test_all_nodes_apply_the_reload_at_the_same_position() -> None:
     assert len(places(result.history.records)) == 1
 
 
-def test_each_node_takes_its_own_file() -> None:
+def test_reload_is_refused_if_the_timeouts_differ() -> None:
     result = carried_out(
         *configured(4.4, 0.5), Step(4.4, "configure", ("3", "0.8")), Step(4.41, "reload", ("1",))
     )
-    assert changes(result) == {1: [0.5], 2: [0.5], 3: [0.8]}
+    assert changes(result) == {1: [], 2: [], 3: []}
 
 
 @pytest.mark.parametrize("broken", NODES)

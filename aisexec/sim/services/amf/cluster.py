@@ -102,7 +102,8 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
     member = Component(
         "member", Kind.EXTERNAL, aware=True, healthchecks=(HEALTHCHECK,), times=SHORT
     )
-    return replace(options, amf=with_service(cluster, MEMBERS, listed, (member,), anywhere=True))
+    cluster = with_service(cluster, MEMBERS, listed, (member,), anywhere=True)
+    return replace(options, amf=cluster, authenticated=True)
 
 
 def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> ExecutiveOptions:

@@ -1,0 +1,1 @@
+"""The service definitions as cluster state, and the comparison of configurations before a reload."""
