@@ -106,7 +106,7 @@ class Handle(ServiceHandle[Never]):
     def order(self, operation: Operation, entity: str, node: str = "") -> bool:
         """Submit an administrative command.  Return False if the entity is already in the requested state.
 
-        The call returns once the command is accepted, which may be before it has been carried out.  Raises
+        The call returns once the command is stored, which may be before it has been carried out.  Raises
         RefusedError with the reason, NotExistError or TryAgainError.
         """
         error, text = self._text("order", AmfRequest.ADMIN, operation, entity, node)

@@ -32,8 +32,8 @@ CONNECT_TIMEOUT = 10.0
 
 EPILOG = """\
 exit status of run: the command's status, or 128 plus the signal that killed it; 75 if the lock is held,
-another node has just run the job, or there is no quorum; 1 if the daemon is unreachable or the lock was
-lost."""
+another node has just run the job, or the timeout has expired; 1 if the daemon is unreachable, the lock was
+lost, or a --no-wait job was not run because the partition may not grant locks."""
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -101,7 +101,10 @@ def _run(locks: lck.Handle, parsed: argparse.Namespace) -> int:
         return _skip(str(error)) if parsed.no_wait else _fail(str(error), TAKEN)
     except TryAgainError as error:
         # There is no quorum. The retries took a while, so another node may have run the job meanwhile.
-        return TAKEN if done is not None and done.ran_elsewhere() else _fail(str(error), TAKEN)
+        if done is None:
+            return _fail(str(error), TAKEN)
+        # Status 75 would tell a cron job's wrapper that another node runs the job, but none may be.
+        return TAKEN if done.ran_elsewhere() else _fail(f"{parsed.command[0]} was not run: {error}")
     with lock:
         if done is None:
             return _run_command(parsed, locks, lock, lambda: None)

@@ -73,8 +73,10 @@ class StoredFiles:
 
 
 def _replace(name: str, content: bytes) -> None:
-    """Replace the file atomically, and sync it and its directory."""
-    with open(f"{name}.new", "wb") as file:
+    """Replace the file atomically, and sync it and its directory. Only root may read it: amf.conf's secrets
+    are part of the stored definitions.
+    """
+    with open(f"{name}.new", "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
         file.write(content)
         file.flush()
         os.fsync(file.fileno())

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from aisexec.config import Effective, Loaded, effective, load, this_machine
 from aisexec.config.changes import Change, Effect, changes
+from aisexec.config.compared import compared_settings
 from aisexec.config.keys import configuration_keys
 from aisexec.config.live_logging import live_logging
 from aisexec.config.live_totem import live_totem, written_keys
@@ -97,7 +98,8 @@ class Reloader:
             return ConfigResult(tuple(wrong), None)
         keys = _keys(before.keys, loaded, config)
         world = ActiveConfig(loaded, config, before.path, keys)
-        return ConfigResult((), Reconfiguration(config.totem, self._options(config), keys, world))
+        new = Reconfiguration(config.totem, self._options(config), keys, world)
+        return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
 
     def take_effect(self, world: object) -> list[str]:
         """Reconfigure the transport and the log, and log each change. Return the transport's failures."""

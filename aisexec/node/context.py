@@ -18,6 +18,7 @@ from aisexec.node.effects import (
     StoreExpectedVotes,
 )
 from aisexec.node.sync import Sync
+from aisexec.services.amf.model import Cluster
 from aisexec.services.base import Service
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine
@@ -78,6 +79,7 @@ class Node(Protocol):
         self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
     ) -> None: ...
     def reconfigure(self, reconfiguration: Reconfiguration) -> None: ...
+    def use_definitions(self, cluster: Cluster) -> None: ...
 
 
 class ServiceContext:
@@ -170,6 +172,9 @@ class ServiceContext:
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
         self._executive.reconfigure(reconfiguration)
+
+    def use_definitions(self, cluster: Cluster) -> None:
+        self._executive.use_definitions(cluster)
 
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         self._executive.emit(ReopenLogs(client, done, failed))

@@ -44,6 +44,7 @@ from aisexec.node.effects import (
 from aisexec.node.rights import Restricted, Rights, may_connect, restrict, rights_of
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
+from aisexec.services.amf.model import Cluster
 from aisexec.services.base import Client, Message, Request, Service
 from aisexec.services.cmap import runtime_keys
 from aisexec.services.cmap.configuration_keys import apply_keys
@@ -122,6 +123,7 @@ class Executive(NodeState):
         self._alarms = Alarms()
         self.totem = Totem(settings, nodeid, ring_seq, self)
         self.core = self.totem.core
+        self.services = {}  # a service may call `use_definitions` while it is being created
         self.services = make_services(lambda subsystem: ServiceContext(self, subsystem))
         self.statistics = cast("Cmap", self.services[Cmap.id]).stats
         """The statistics map that clients read. The driver supplies its values."""
@@ -366,6 +368,12 @@ class Executive(NodeState):
             finally:
                 self.map.set("config.reload_in_progress", u8(0))
         self.emit(Reconfigured(new.world))
+
+    def use_definitions(self, cluster: Cluster) -> None:
+        """Implements `Context.use_definitions`."""
+        self.options = replace(self.options, amf=cluster)
+        for service in self.services.values():
+            service.on_definitions_changed()
 
     def change_settings(self, settings: Settings, now: float) -> None:
         """Apply the `totem.*` keys that a client has changed in cmap."""

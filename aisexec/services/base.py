@@ -10,6 +10,7 @@ from typing import ClassVar, NamedTuple, Protocol
 
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
+from aisexec.services.amf.model import Cluster
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.messages import ExecHeader, exec_id
@@ -129,6 +130,9 @@ class Context(Protocol):
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
         """Apply a configuration to Totem, cmap, all services and finally the driver."""
+
+    def use_definitions(self, cluster: Cluster) -> None:
+        """Replace `options.amf` and tell all services, leaving the rest of the configuration as it is."""
 
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
         """Reopen the log files, and answer the client with `done` or `failed`."""
@@ -301,6 +305,9 @@ class Service:
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Handle a configuration reload. The keys in cmap have already been updated."""
+
+    def on_definitions_changed(self) -> None:
+        """Handle a change of `options.amf` that the definitions service has made."""
 
     def on_configuration(self, change: Configuration) -> None:
         """Handle a transitional or regular configuration, at its place in the total order."""

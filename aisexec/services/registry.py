@@ -11,6 +11,7 @@ from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.clm.engine import Clm
 from aisexec.services.cmap.engine import Cmap
 from aisexec.services.cpg.engine import Cpg
+from aisexec.services.definitions.engine import Definitions
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evs.engine import Evs
 from aisexec.services.evt.engine import Evt
@@ -26,6 +27,7 @@ from aisexec.services.watchdog.engine import Wd
 
 SERVICES: tuple[type[Service], ...] = (
     Cmap,
+    Definitions,
     Reload,
     Cfg,
     Cpg,

@@ -63,7 +63,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.net.knet.settings",
         "aisexec.net.knet.system_compression",
         "aisexec.net.settings",
-        "aisexec.services.amf.fence_agents",
+        "aisexec.services.ledger.fence_agents",
         "aisexec.services.amf.model",
         "aisexec.services.lease_length",
         "aisexec.services.options",

@@ -9,7 +9,7 @@ from aisexec.config.amf.parameters import Parameter, read_parameters
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
-from aisexec.services.amf.fence_agents import Agent, read_agent, read_options
+from aisexec.services.ledger.fence_agents import Agent, read_agent, read_options
 
 GIVEN: Final = {"action", "nodename"}
 """Options that the daemon always passes to a fence agent."""

@@ -2,7 +2,7 @@
 
 docs/internals/amf.md describes the design. Each layer imports only layers that are listed before it:
 
-    model, names, limits, fence_agents   the parsed amf.conf, entity names, limits, fence agent options
+    model, names, limits                 the parsed amf.conf, entity names and limits
     messages                             one type for each message between nodes
     table/                               the replicated table and the placement of services
     codec                                the wire format of messages and table snapshots

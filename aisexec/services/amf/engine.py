@@ -151,6 +151,7 @@ class Amf(Service):
         del self._clients[client.id]
         self._requests.on_disconnected(client)
         self._attributes.on_disconnected(client)
+        self._commands.pending.on_disconnected(client.id)
 
     def on_guard_event(self, event: ProgramEvent) -> None:
         if isinstance(event, Resumed):
@@ -299,7 +300,11 @@ class Amf(Service):
                 self._coordinator.after_node_report(phase)
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
-        if not apply_command(self.table, command, time):
+        # A node that is being cut off must not end up with newer commands than those given with quorum.
+        counts = self._ledger.accepts_commands
+        if sender == self.context.nodeid:
+            self._commands.pending.on_delivered(command, applied=counts)
+        if not counts or not apply_command(self.table, command, time):
             return
         self._on_admin_state_changed()
         what = f"{in_words(command.operation)} {describe_entity(self.table.cluster, command.target)}"
@@ -335,18 +340,24 @@ class Amf(Service):
             self._reload(new.amf)
         self._on_ledger_changed()
 
-    def _reload(self, cluster: Cluster) -> None:
+    def on_definitions_changed(self) -> None:
+        self._reload(self.context.options.amf, is_agreed=True)
+        self.sync.restart_if_running()
+        self._on_ledger_changed()
+
+    def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
 
         Every node drops the messages in flight, which carry the old digest, so their senders repeat them.
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
-        status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos)
+        status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
         self.sync.on_reload()
         self._takeover.on_reload()
         self._takeover.update_ledger()
         supervisor.barrier.on_reload()
         self._attributes.fail_pending_writes()
+        self._commands.pending.on_reload()
         self.local.load(table)
         supervisor.on_reload()
         self._outages.clear()

@@ -10,5 +10,6 @@ and model/ledger.pml checks them.
     memory      what one node remembers of its last term
     leases      this node's own lease, and the ledger file
     fencing     powering off absent nodes
+    fence_agents  the options of the fence agents that Pacemaker uses
     engine      the service, and the questions that other services ask
 """

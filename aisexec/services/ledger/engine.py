@@ -141,6 +141,14 @@ class Ledger(Service):
         """The lowest protocol level of all nodes that run aisexec, including absent ones."""
         return min((record.level for record in self._leases.records.values()), default=0)
 
+    @property
+    def accepts_commands(self) -> bool:
+        """True if a command that is delivered now counts. All members agree on this.
+
+        Release 1.3.4 applies every command, so at its protocol level all nodes have to.
+        """
+        return self._phase is Phase.IN_TERM or self.level < 1
+
     def claim(self, use: Use) -> Claim:
         """Return what this partition may grant or start."""
         term = self.term
@@ -261,6 +269,12 @@ class Ledger(Service):
         """True if every partition that could take over this node's services will wait for proof."""
         relied = self._leases.relied
         return self._wants_unleased and relied is not None and Use.SERVICES in relied.unleased
+
+    def is_known_unleased(self, nodeid: int) -> bool:
+        """Return True if a member has been told, or is about to be, that its services need no lease."""
+        if nodeid not in self.members or not self.may_be_replaced(Use.SERVICES):
+            return True
+        return Use.SERVICES in self._leases.records[nodeid].unleased and self._leases.is_confirmed(nodeid)
 
     @property
     def can_lift_leases(self) -> bool:

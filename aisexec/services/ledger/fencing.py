@@ -11,8 +11,8 @@ from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, Agent, read_agent
 from aisexec.services.base import Context
+from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, Agent, read_agent
 from aisexec.services.programs import Clean, Command, ProgramEvent, Ran, describe_failure
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE

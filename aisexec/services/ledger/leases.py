@@ -125,8 +125,8 @@ class Leases:
         self._term: TermId | None = None
         self._announced: Record | None = None
         """The last record that this node has sent in the term, in its hello or in an announcement."""
-        self._awaited: int | None = None
-        """The number of that announcement, once it has been delivered."""
+        self._numbers: dict[int, int] = {}
+        """The number of each member's last delivered announcement in the term."""
         self._in_flight = 0
         self._delivered = self._acknowledged = 0
         """The numbers of the term's last announcement, and of the last one that this node has answered."""
@@ -172,7 +172,7 @@ class Leases:
         """Adopt the records of a new term."""
         self._term, self.records, self.has_new_disk = term, dict(records), False
         self._announced = records.get(self._context.nodeid)
-        self._awaited, self._stored_by = None, {}
+        self._numbers, self._stored_by = {}, {}
         self._in_flight = self._delivered = self._acknowledged = 0
         self._update()
 
@@ -193,27 +193,33 @@ class Leases:
         )
         known = (one.lease_ms for one in (wanted, *self.records.values()) if one.lease_ms)
         self.lease_ms = min(known) if self.relied is None else self.relied.lease_ms
-        lacks = self.relied != _at_most(wanted, wanted) and self._awaited is None and not self._in_flight
+        lacks = self.relied != _at_most(wanted, wanted) and here not in self._numbers and not self._in_flight
         if self._term is not None and (record != self._announced or lacks):
-            self._announced, self._awaited = record, None
+            self._announced = record
             self._in_flight += 1
             self._send(AnnounceLease(self._term, record))
 
     def _extend_lease(self) -> None:
-        """Rely on the latest announcement if enough disks have it, this node's own among them."""
-        if self._term is not None and self._awaited is not None and self._announced is not None:
-            disks = {nodeid for nodeid, count in self._stored_by.items() if count >= self._awaited}
-            if self._context.nodeid in disks and self._are_enough(disks):
-                self.relied = _at_most(self._announced, self.wanted)
+        """Rely on this node's latest announcement once it is confirmed."""
+        here = self._context.nodeid
+        is_delivered = self._term is not None and here in self._numbers and not self._in_flight
+        if is_delivered and self._announced is not None and self.is_confirmed(here):
+            self.relied = _at_most(self._announced, self.wanted)
+
+    def is_confirmed(self, nodeid: int) -> bool:
+        """Return False while a member's last announcement is not on its own disk and on enough others."""
+        if nodeid not in self._numbers:
+            return True
+        disks = {member for member, count in self._stored_by.items() if count >= self._numbers[nodeid]}
+        return nodeid in disks and self._are_enough(disks)
 
     def on_announce_lease(self, sender: int, message: AnnounceLease) -> None:
         """Record a member's announcement, and acknowledge it once it is on disk."""
-        self._delivered += 1
+        self._numbers[sender] = self._delivered = self._delivered + 1
         if sender != self._context.nodeid:
             self.records[sender] = message.record
         elif self._in_flight:
             self._in_flight -= 1
-            self._awaited = None if self._in_flight else self._delivered
         self._update()
         self._acknowledge_soon()
 

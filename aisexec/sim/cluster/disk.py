@@ -125,6 +125,10 @@ class Disk:
 
         self._clock.later(max(0.0, self._slow_until - self._clock.now) + SYNC_TIME, sync)
 
+    def is_stored(self, name: str) -> bool:
+        """Return True if the last content of a small file would survive a power cut."""
+        return self._synced_files.get(name) is self._files.get(name)
+
     def read(self) -> Stored:
         """Sync and return the journal, as a starting daemon does."""
         self._starts += 1

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Protocol
 
-from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, read_agent
 from aisexec.services.amf.model import Node as Named
+from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, read_agent
 from aisexec.services.programs import Command
 
 HANGS: Final = float("inf")

@@ -67,7 +67,7 @@ class KnetNode(Node):
 
     def reconfigured(self) -> None:
         """Apply the reloaded key to the links."""
-        self.options = self.executive.options
+        self.options = replace(self.options, crypto=self.executive.options.crypto)
         crypto = self.options.crypto
         assert isinstance(crypto, Crypto)
         settings = replace(self.core.settings, crypto=crypto)

@@ -42,6 +42,9 @@ class SimulatedMachine(NoMachine):
         self.disk.store(name, content)
         return ""
 
+    def is_synced(self, name: str) -> bool:
+        return self.disk.is_stored(name)
+
     def wall_time(self, now: float) -> int:
         return int((EPOCH + now - self._zero + self.ahead) * 1e9)
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import contextmanager, nullcontext
-from typing import Any, ClassVar, Final
+from typing import ClassVar, Final
 from unittest.mock import patch
 
 from aisexec.services import registry
 from aisexec.services.base import Context, Message, Service
+from aisexec.services.definitions.engine import Definitions
 from aisexec.services.evs.engine import Evs
 from aisexec.services.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
 from aisexec.sim.cluster.watched import WatchedExecutive
@@ -34,11 +35,13 @@ class _AbsentEvs(Evs):
 def without_services(ids: Set[int]) -> Iterator[None]:
     """Leave the given services out of the executives that are built in this context.
 
-    Such a service is still created for those that refer to it, but gets no events and is in no service list.
+    A service that others require is still created, but gets no events and is in no service list.
     """
+    kinds = tuple(kind for kind in registry.SERVICES if kind is not Definitions or kind.id not in ids)
 
-    def make_services(context_for: Callable[[str], Context], *more: Any) -> dict[int, Service]:
-        made = {n: one for n, one in registry.make_services(context_for, *more).items() if n not in ids}
+    def make_services(context_for: Callable[[str], Context]) -> dict[int, Service]:
+        with patch.object(registry, "SERVICES", kinds):
+            made = {n: one for n, one in registry.make_services(context_for).items() if n not in ids}
         if Evs.id in ids:
             made[Evs.id] = _AbsentEvs(context_for(Evs.subsystem))
         return made

@@ -9,8 +9,8 @@ from typing import Final, Protocol
 
 from aisexec.services.amf.drivers.ocf import NOT_RUNNING
 from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
-from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, read_agent
 from aisexec.services.amf.model import Component, Kind
+from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, read_agent
 from aisexec.services.programs import Command, Mount, Mounted, Ran, Started, Stopped
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.programs import KILLED, REACTION, SimulatedPrograms

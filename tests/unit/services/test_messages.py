@@ -137,7 +137,7 @@ class StageTotem:
         return []
 
 
-OURS = 15
+OURS = 13
 """The lowest id of a service that corosync does not have."""
 
 

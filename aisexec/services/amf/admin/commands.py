@@ -6,6 +6,7 @@ import struct
 from collections.abc import Callable, Collection, Mapping
 
 from aisexec.services.amf.admin.operations import Verdict, validate_request
+from aisexec.services.amf.admin.pending import NO_QUORUM, PendingCommands
 from aisexec.services.amf.admin.status import history_rows, status_rows
 from aisexec.services.amf.admin.why import gone_hint, what_if, why
 from aisexec.services.amf.cluster.status import NodeStatus
@@ -37,9 +38,9 @@ class Commands:
     def __init__(self, context: Context, status: NodeStatus, send: Send, takeover: Takeover) -> None:
         self._context = context
         self._status = status
-        self._send = send
         self._takeover = takeover
         self._ledger = takeover.ledger
+        self.pending = PendingCommands(context, status, send, takeover.ledger)
 
     def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
         """Return the handlers by request id."""
@@ -106,13 +107,14 @@ class Commands:
         elif request.operation == Operation.GONE:
             error, text = self._declare_gone(name)
         else:
-            error, text = self._submit(Operation(request.operation), name, destination)
+            error, text = self._submit(client, Operation(request.operation), name, destination)
         if error == CsError.OK:
             what = f"{Operation(request.operation).name.lower()} {name}"
             self._context.log(LOG_NOTICE, f"Command accepted from uid {client.uid}, pid {client.pid}: {what}")
-        self._context.respond(client.id, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
+        if error != CsError.OK or request.operation == Operation.GONE:
+            self._context.respond(client.id, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
 
-    def _submit(self, operation: Operation, name: str, destination: str) -> Verdict:
+    def _submit(self, client: Client, operation: Operation, name: str, destination: str) -> Verdict:
         """Validate a command against the local table, and multicast it if it is valid."""
         table = self._status.table
         if self._context.nodeid in table.mismatched:
@@ -123,8 +125,7 @@ class Commands:
         if target is None or node is None or node.entity is not Entity.NODE:
             return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
         if self._ledger.has_provider and not self._context.quorate:
-            text = "this node has no quorum; run the command on a node that has"
-            return Verdict(CsError.BAD_OPERATION, text)
+            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
         needs_lease = self._ledger.may_be_replaced(Use.SERVICES)
         if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.can_lift_leases:
             absent = sorted(self._context.options.addresses.keys() - set(self._context.members))
@@ -136,7 +137,7 @@ class Commands:
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK:
-            self._send(command)
+            self.pending.submit(client.id, command)
         return verdict
 
     def _declare_gone(self, name: str) -> Verdict:
@@ -151,7 +152,7 @@ class Commands:
             return Verdict(CsError.BAD_OPERATION, "the node is still a member of the cluster")
         if not self._ledger.confirm_off(nodeid):
             return Verdict(
-                CsError.BAD_OPERATION, "this node has no quorum; run the command on a node that has"
+                CsError.BAD_OPERATION, NO_QUORUM
             )
         self._context.log(LOG_NOTICE, f"An operator has declared node {nodeid} powered off")
         return Verdict(CsError.OK)

@@ -9,14 +9,13 @@ from typing import NamedTuple
 from aisexec.services.amf.api.healthchecks import Healthcheck
 from aisexec.services.amf.api.tracking import Tracking
 from aisexec.services.amf.drivers.dispatcher import Answered
-from aisexec.services.amf.drivers.exit_status import describe_exit
 from aisexec.services.amf.drivers.registry import Registration
 from aisexec.services.amf.messages import ErrorCleared, ErrorReported, Send
 from aisexec.services.amf.model import Check, Kind, Recovery
 from aisexec.services.amf.names import decode_name
 from aisexec.services.amf.runner.local_units import LocalUnits, Located
 from aisexec.services.base import Client, Context
-from aisexec.services.programs import Ended
+from aisexec.services.programs import Ended, describe_exit
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import (
     AMF_COMPONENT_REQUEST,

@@ -51,6 +51,9 @@ class TableSync:
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
         """A checksum of the reloads since synchronisation and of their positions among the messages."""
+        self._ring = 0
+        self._trans: Sequence[int] | None = None
+        """The members that come from this node's old ring, or None if no exchange is in progress."""
         self._exchange = self._new_exchange(0, self._origin)
 
     @property
@@ -70,11 +73,18 @@ class TableSync:
 
     def start(self, ring_seq: int, trans: Sequence[int]) -> None:
         """Begin the exchange of a new ring. `trans` lists the members that come from this node's old ring."""
-        here = self._context.nodeid
+        self._ring, self._trans = ring_seq, trans
+        self.restart_if_running()
+
+    def restart_if_running(self) -> None:
+        """Announce the current table. The definitions service may replace it before AMF's turn comes."""
+        trans, here = self._trans, self._context.nodeid
+        if trans is None:
+            return
         origin = Origin(0, here)
         if self._origin.ring_seq:  # nodes that have reloaded differently hold different tables
             origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
-        self._exchange = self._new_exchange(ring_seq, origin)
+        self._exchange = self._new_exchange(self._ring, origin)
 
     def send_state(self) -> bool:
         """Send the next part of this node's state. Return True when everything has been sent."""
@@ -99,6 +109,7 @@ class TableSync:
         status = self._status
         self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
         self._delivered = self._reloads = 0
+        self._trans = None
         self._has_diverged, self._unconfirmed = False, set()
         if self._sent_digest != self._digest:  # a reload happened during the exchange
             self.request_comparison()

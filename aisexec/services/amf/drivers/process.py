@@ -10,10 +10,9 @@ from typing import Final
 
 from aisexec.services.amf.drivers.dispatcher import Steps
 from aisexec.services.amf.drivers.environment import UnitEnvironment
-from aisexec.services.amf.drivers.exit_status import describe_failure
 from aisexec.services.amf.drivers.systemd import is_inconclusive
 from aisexec.services.amf.model import Check, Component, Kind, Times
-from aisexec.services.programs import Command, Ran
+from aisexec.services.programs import Command, Ran, describe_failure
 
 FIRST_CHECK_INTERVAL: Final = 0.2
 """Seconds between attempts at the first check of a component that has just been started."""

@@ -12,7 +12,6 @@ from typing import Any
 
 from aisexec.services.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
 from aisexec.services.amf.drivers.environment import Host, Mode, UnitEnvironment
-from aisexec.services.amf.drivers.exit_status import describe_exit
 from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.amf.messages import ErrorCleared, UnitFailed, UnitPresence, UnitReport
 from aisexec.services.amf.model import Component, Kind, Recovery, Unit
@@ -26,7 +25,7 @@ from aisexec.services.amf.runner.unit_steps import (
     StopPostponed,
     UnitSteps,
 )
-from aisexec.services.programs import Ended, Held, Watched
+from aisexec.services.programs import Ended, Held, Watched, describe_exit
 from aisexec_ipc.layouts.amf import Presence
 
 

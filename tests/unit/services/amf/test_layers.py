@@ -11,12 +11,11 @@ ROOT = Path(amf.__file__).parent
 PREFIX = f"{amf.__name__}."
 SOURCES = sorted(ROOT.rglob("*.py"))
 
-BASE = {"model", "names", "limits", "fence_agents", "messages"}
+BASE = {"model", "names", "limits", "messages"}
 MAY_IMPORT = {
     "__init__": set(),
     "model": set(),
     "limits": set(),
-    "fence_agents": set(),
     "names": {"model"},
     "messages": {"names"},
     "table": BASE,
