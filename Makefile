@@ -8,6 +8,7 @@
 # make lint        ruff and mypy --strict
 # make sim         ten thousand simulated clusters, and large rings (minutes)
 # make promises    check that each checker finds the mutations listed for it (minutes)
+# make model       check the model of the ledger with spin (minutes)
 # make fuzz        run atheris on every decoder of external input (a minute each)
 # make sanitize    test the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer
 # make bench       compare throughput, latency and CPU use with corosync (root; half an hour)
@@ -38,7 +39,7 @@ library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo quick test test-long test-matrix test-all coverage sim promises fuzz sanitize bench quorum \
+.PHONY: demo quick test test-long test-matrix test-all coverage sim promises model fuzz sanitize bench quorum \
 	libais examples lint drop-in soak neighbours install uninstall deb rpm wheels clean
 
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
@@ -84,6 +85,9 @@ sim: bootstrap-lint $(VENV)/.stamp
 
 promises: bootstrap-lint $(VENV)/.stamp
 	@$(bin)/python -m pytest --all $(call parallel,3) tests/sim/test_promises.py tests/sim/test_mutations.py
+
+model: bootstrap-test $(VENV)/.stamp
+	@$(bin)/python -m pytest --all $(call parallel,2) tests/model
 
 # Example: make fuzz SECONDS=600 TARGETS="totem_recovery ipc_server"
 SECONDS ?= 60

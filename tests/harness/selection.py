@@ -54,6 +54,8 @@ LONG = (
     Long("tests/cluster/test_limits_network.py", "old_|hold_cancels|_messages|joins"),
     Long("tests/cluster/test_many_objects.py"),
     Long("tests/cluster/test_rehearsed.py"),
+    # Each case compiles a verifier.
+    Long("tests/model/test_ledger_model.py", r"\["),
     # Tests that wait for many timeouts, of features that shorter tests also cover.
     Long("tests/cluster/test_chaos.py"),
     Long("tests/cluster/test_hostile_datagrams.py", "malformed"),
