@@ -230,6 +230,22 @@ def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewClust
             three.exclusive("disk", timeout=0)
 
 
+def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_cluster: NewCluster) -> None:
+    cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
+    slow = cluster[3].configuration
+    slow.write_text(slow.read_text().replace("token: 1000", "token: 3000"))
+    assert "token: 3000" in slow.read_text()
+    cluster.start()
+    with connect(cluster[1]) as one, connect(cluster[3]) as three:
+        lock = three.exclusive("disk", TIMEOUT)
+        wait_for(lambda: three.lease_left() > LEASE + STOPPING + 2)
+        waiter = Waiter(cluster[1], one, "disk", 2 * TIMEOUT)
+        wait_for(lambda: waits(three))
+        cluster.partition((1, 2), (3,))
+        waiter.wait()
+        assert lock.lost
+
+
 def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum={**PROVIDER, "two_node": 1}))
     cluster.start()

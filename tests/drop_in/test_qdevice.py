@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -80,3 +81,35 @@ def test_device_keeps_the_last_of_three_quorate(device: QuorumDevice) -> None:
     device.wait_votes(dict.fromkeys((2, 3), (4, True, "A,V,NMW")))
     cluster[3].machine.cut_power()
     device.wait_votes({2: (3, True, "A,V,NMW")})
+
+
+@pytest.mark.parametrize("device", ["aa"], indirect=True)
+def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(device: QuorumDevice) -> None:
+    cluster = device.cluster
+
+    def amf(nodeid, *words):
+        return cluster[nodeid].machine.call([sys.executable, "-m", "tools.amf.command", *words])
+
+    for node in cluster.nodes.values():
+        node.machine.path("etc/corosync/amf.conf").write_text("service db {\n run = /bin/sleep 600\n}\n")
+    assert cluster[1].machine.call(["corosync-cfgtool", "-R"])[0] == 0
+    cluster.wait_for(lambda: amf(1, "status")[0] == 0, 40, "the service runs")
+
+    cluster[2].machine.cut_power()
+    device.wait_votes({1: (2, True, "A,V,NMW")})
+    status, text = amf(1, "maintenance", "on")
+    assert status != 0
+    assert "could get quorum without knowing of the maintenance" in text
+
+    cluster[2].start()
+    cluster.wait_together([1, 2])
+    device.start(2)
+    device.wait_votes(dict.fromkeys((1, 2), (3, True, "A,V,NMW")))
+    assert amf(1, "maintenance", "on")[0] == 0
+    cluster[2].machine.cut_power()
+    device.stop(1)
+    cluster[1].stop()
+    cluster[2].start()
+    device.start(2)
+    device.wait_votes({2: (2, True, "A,V,NMW")})
+    cluster.wait_for(lambda: "node1 to rejoin" in amf(2, "why", "db")[1], 40, "node 2 waits for node 1")

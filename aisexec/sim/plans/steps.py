@@ -200,6 +200,8 @@ class StepRunner:
         def act() -> None:
             node.missing_services = ids
 
+        if not step.at:
+            act()  # now, so that it precedes the node's start at time 0
         return act
 
     def _edit(self, step: Step) -> Callable[[], None]:

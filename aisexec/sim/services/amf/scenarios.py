@@ -52,6 +52,8 @@ def _changes_files(scenario: _Scenario) -> None:
     """Add, change, rename and remove a service that is slow to stop, sometimes on only one node."""
     draw, nodes = scenario.draw, scenario.nodes
     edition = draw.choice(tuple(EDITIONS))
+    if edition in ("first", "changed"):  # in half of the runs, so that the mismatch rules are covered too
+        scenario.cluster_step(0.0, "without", nodes[-1], "14")
     scenario.edit_config(scenario.moment(0.05, 0.15), edition, nodes)
     for at in sorted(scenario.moment(0.3, 0.95) for _ in range(draw.randint(1, 3))):
         seconds = f"{draw.choice((0.0, 0.5, 3.0)) * scenario.times.timeout:.4f}"

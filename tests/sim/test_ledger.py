@@ -1,0 +1,101 @@
+"""The ledger's rules, as an operator sees them. The plans `found/ledger-*` and `found/world-*` add to these.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from aisexec.services.ledger.engine import LEVEL_KEY, WAITING_KEY, Claim, Ledger
+from aisexec.services.ledger.leases import LEDGER_FILE
+from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.term import Knowledge
+from aisexec.sim.cluster.history import Notified
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import Failover
+
+WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
+NO_QUORUM = "this node has no quorum; run the command on a node that has"
+
+
+def running(nodes=3, keys=(), **more):
+    cluster = Failover(WEB, nodes, keys, **more).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def ledger(cluster, name):
+    return cluster.node(name).executive.services[Ledger.id]
+
+
+def power_off(cluster, *names):
+    for name in names:
+        cluster.node(name).power_off()
+
+
+def test_two_survivors_of_three_keep_granting():
+    cluster = running()
+    power_off(cluster, "alpha")
+    cluster.settle([2, 3])
+    assert cluster.wait(lambda: ledger(cluster, "beta").term, 0.1)
+    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
+    assert ledger(cluster, "beta").claim(Use.LOCKS) is Claim.EVERYTHING
+    assert not ledger(cluster, "beta").is_released(1, Use.LOCKS)
+
+
+def test_cluster_that_starts_without_a_node_waits_one_lease_and_says_so():
+    cluster = Failover(WEB, 3)
+    for name in ("alpha", "beta"):
+        cluster.node(name).start()
+    alpha = ledger(cluster, "alpha")
+    assert cluster.wait(lambda: alpha.term, 10)
+    assert alpha.claim(Use.LOCKS) is Claim.NOTHING
+    assert alpha.waiting_for(Use.LOCKS)[0].startswith("the lease of gamma to expire, in ")
+    assert alpha.context.map.text(WAITING_KEY) == "gamma"
+    assert cluster.wait(lambda: alpha.claim(Use.LOCKS) is Claim.EVERYTHING, alpha.lease + 1.1)
+    assert alpha.context.map.text(WAITING_KEY) == ""
+
+
+@pytest.mark.parametrize(("operation", "entity"), [(Operation.LOCK, "gamma"), (Operation.GONE, "alpha")])
+def test_node_without_quorum_refuses_commands(operation, entity):
+    cluster = running()
+    cluster.partition([1, 2], [3])
+    cluster.settle([3])
+    assert cluster.order(operation, entity, at="gamma") == NO_QUORUM
+
+
+def test_maintenance_survives_a_restart_of_all_other_nodes():
+    cluster = running()
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    cluster.partition([1], [2, 3])
+    power_off(cluster, "beta", "gamma")
+    for name in ("beta", "gamma"):
+        cluster.node(name).start()
+    cluster.pass_time(30)
+    assert cluster.running("web") == ["alpha"]
+    assert "alpha to rejoin; if it is powered off" in cluster.why("web", at="beta")[-1]
+
+
+def test_damaged_ledger_file_is_replaced_from_the_other_nodes():
+    cluster = running()
+    gamma = cluster.node("gamma")
+    power_off(cluster, "gamma")
+    gamma.disk.store(LEDGER_FILE, b"\0" * 40)
+    gamma.start()
+    cluster.settle([1, 2, 3])
+    assert cluster.wait(lambda: gamma.disk.load(LEDGER_FILE).count(b"lease_ms") == 4, 1)
+    assert any("Ignoring the file ledger" in line for line in map(str, cluster.log(3)))
+
+
+def test_cluster_publishes_its_protocol_level():
+    assert ledger(running(), "beta").context.map.number(LEVEL_KEY) == 1
+
+
+def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():
+    result = run(
+        parse(Path(__file__).with_name("found").joinpath("ledger-cron-on-two-nodes.plan").read_text())
+    )
+    jobs = [one for one in result.history.records if isinstance(one, Notified) and one.event == "job"]
+    assert [job.content[0] for job in jobs] == [1, 3]
