@@ -39,6 +39,7 @@ from aisexec.net.transports import create_transport
 from aisexec.node.context import Buffers
 from aisexec.node.executive import Executive
 from aisexec.options import Options
+from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.programs import Programs
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
@@ -142,7 +143,7 @@ def _serve(
     raise_open_files(log_main)
     sweep(log_main)
     ring_id_file = RingIdFile(state_dir, config.network.nodeid)
-    has_new_disk = not os.path.exists(ring_id_file.path)
+    has_new_disk = bool(config.quorum.provider) and ring_id_file.mark_new_disk(LEDGER_FILE)
     ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
     expected_votes_file = ExpectedVotesFile(state_dir)
     tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0

@@ -34,6 +34,7 @@
 #define RETRACT   7  /* A node announces a shorter lease only when its own disk has it. */
 #define NEW_DISK  8  /* If the quorum depends on an empty disk, absent nodes count as unleased. */
 #define PERSIST   9  /* A command is acknowledged only when it is on disk. */
+#define OWN       10 /* Members pass on what they hold only if no blind term has left that in doubt. */
 
 #define BIT(i)      (1 << (i))
 #define HAS(set, i) (((set) >> (i)) & 1)
@@ -96,6 +97,7 @@ byte witnesses[N];        /* the voters whose last term is this node's last term
 byte waiting[N * N];      /* [i, j]: the ticks until j's lease is over, as i counts them */
 byte released[N];         /* the absent nodes that hold nothing any more */
 byte unknown;             /* the nodes that must not grant anything until all absent nodes are released */
+byte doubted;             /* those of them that have been in a blind term since they last knew everything */
 byte owner[N];            /* the holder according to the replicated table, as a set */
 byte recorded[N * N];     /* [i, j]: the longest lease on which j may rely */
 byte wanted[N];           /* the lease that the node's configuration, or maintenance, asks for */
@@ -123,13 +125,14 @@ byte acknowledged;        /* the time of the latest acknowledged command that wa
 byte without_quorum;      /* the times of the commands that were given without quorum, as a set */
 #endif
 
-hidden byte a, b, c, members, source, longest, table, informed, covered, was_unknown, carried;
+hidden byte a, b, c, members, source, longest, table, informed, covered, was_unknown, was_doubted, carried;
 hidden byte next_waiting[N], next_recorded[N];
 
 #define MEMBERS(i)      (ring[i] & NODES)
 #define ABSENT(i)       (NODES & ~ring[i])
 #define IS_EXCLUSIVE(i) (HAS(in_term, i) && !HAS(unknown, i))
 #define MAY_GRANT(i)    (IS_EXCLUSIVE(i) && (owner[i] & ~released[i]) == 0)
+#define MAY_PASS_ON(i)  (HAS(in_term, i) && owner[i] == BIT(i) && (!HAS(doubted, i) || !RULE(OWN)))
 #define ANNOUNCED(i)    MAX(wanted[i], (RULE(RETRACT) -> stored_relied[i] : 0))
 
 #if defined(TWO_NODE) || defined(FENCING)
@@ -174,7 +177,8 @@ inline stop_daemon(i) {
         waiting[AT(i, a)] = 0;
         recorded[AT(i, a)] = stored[AT(i, a)]
     END;
-    witnesses[i] = 0; owner[i] = 0; proof[i] = 0; released[i] = 0; unknown = unknown & ~BIT(i);
+    witnesses[i] = 0; owner[i] = 0; proof[i] = 0; released[i] = 0;
+    unknown = unknown & ~BIT(i); doubted = doubted & ~BIT(i);
     relied[i] = stored_relied[i];
     if
     :: lease[i] == UNLEASED -> relied[i] = UNLEASED
@@ -263,7 +267,11 @@ inline begin_term(i) {
     END;
 
     was_unknown = (!covered || HAS(unknown, source)) && (members | carried) != NODES;
-    table = (holds & members -> holds & members : (informed -> owner[source] & ~members & ~carried : 0));
+    was_doubted = was_unknown && (!informed || HAS(doubted, source));
+    /* A member whose lease has expired stays in the table until its client gives the resource back. */
+    table = (informed -> owner[source] & ~members & ~carried : 0);
+    EACH(a, members) table = table | owner[a] & BIT(a) END;
+    table = (holds & members -> holds & members : table);
 #ifdef DURABLE
     continuous = continuous & ~members | (informed -> continuous & members & witnesses[source] : 0);
 #endif
@@ -281,6 +289,7 @@ inline begin_term(i) {
         lease[a] = relied[a]
     END;
     unknown = (was_unknown -> unknown | members : unknown & ~members);
+    doubted = (was_doubted -> doubted | members : doubted & ~members);
     in_term = in_term | members
 }
 
@@ -288,7 +297,10 @@ inline begin_term(i) {
 inline release(i, j) {
     EACH(a, MEMBERS(i))
         released[a] = released[a] | BIT(j); waiting[AT(a, j)] = 0; owner[a] = owner[a] & ~BIT(j);
-        if :: (released[a] | ring[a]) & NODES ^ NODES :: else -> unknown = unknown & ~BIT(a) fi
+        if
+        :: (released[a] | ring[a]) & NODES ^ NODES
+        :: else -> unknown = unknown & ~BIT(a); doubted = doubted & ~BIT(a)
+        fi
     END
 }
 
@@ -344,7 +356,7 @@ inline grant(i) {
 
 inline give_back(i) {
     holds = holds & ~BIT(i);
-    EACH(a, MEMBERS(i)) owner[a] = 0 END
+    EACH(a, MEMBERS(i)) owner[a] = owner[a] & ~BIT(i) END
 }
 
 #ifdef DURABLE
@@ -401,7 +413,7 @@ inline heal(set, i) {
         assert(waiting[AT(i, source)] == 0 || waiting[AT(i, source)] == UNLEASED);
         confirm_off(i, source)
     END;
-    assert(MAY_GRANT(i) || (owner[i] & holds & ring[i]));
+    assert(MAY_GRANT(i) || (owner[i] & ring[i]));
     if
     :: ABSENT(i) == 0 ->
 #ifdef DURABLE
@@ -465,8 +477,8 @@ inline forget_all() {
 
 #ifdef HOLDER
 #define SERVICE(i) \
-    :: d_step { MAY_GRANT(i) -> grant(i) } \
-    :: d_step { HAS(in_term & holds, i) -> give_back(i) }
+    :: d_step { MAY_GRANT(i) || MAY_PASS_ON(i) -> grant(i) } \
+    :: d_step { HAS(in_term & owner[i], i) -> give_back(i) }
 #elif defined(DURABLE)
 #define SERVICE(i) \
     :: d_step { HAS(in_term & ~writable, i) -> resume(i) } \

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import struct
+from contextlib import suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode, FatalError
@@ -65,6 +66,19 @@ class RingIdFile:
     def __init__(self, state_dir: str, nodeid: int) -> None:
         self.path = os.path.join(state_dir, f"ringid_{nodeid}")
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
+
+    def mark_new_disk(self, name: str) -> bool:
+        """Create an empty file beside the ring id file if that is missing. Return True if the file is due.
+
+        Call this before `load`. A ring id file without that file then shows an upgrade from a release that
+        lacked it, even if the first start on a new disk has crashed.
+        """
+        marker = os.path.join(os.path.dirname(self.path), name)
+        if os.path.exists(self.path):
+            return os.path.exists(marker)
+        with suppress(OSError):  # `load` reports an unwritable directory
+            os.close(os.open(marker, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
+        return True
 
     def load(self, *, has_device: bool = False) -> int:
         """Return the stored number. If the file is missing, short or zero, store and return a random one.

@@ -60,7 +60,7 @@ class Machine(Protocol):
 
     @property
     def has_new_disk(self) -> bool:
-        """True if the daemon started with an empty state directory."""
+        """True unless a missing ledger file means that the node has just been upgraded from 1.3.4."""
 
     def journal(self) -> Stored:
         """Return the contents of the journal files at daemon start; empty if there are none."""

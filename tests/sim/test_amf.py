@@ -83,7 +83,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     first, *places = cluster.why("web")
     assert first == "web is not active on any node."
     assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; retry")
-    assert all(re.search("tried again after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
+    assert all(re.search("retrying after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
     cluster.node("beta").guard.inject("fail", "web", 0)
     assert cluster.order(Operation.REPAIRED, "web/beta") == "OK"
     assert cluster.runs("web", "beta")
@@ -150,7 +150,7 @@ def test_move_that_would_wait_for_quorum_is_refused(cluster):
     cluster.pass_time(1)
     cluster.partition([3], [1, 2])
     cluster.settle([3])
-    refusal = "a start or stop is in progress, and cannot finish without quorum"
+    refusal = "this node has no quorum; run the command on a node that has"
     assert cluster.order(Operation.SI_SWAP, "web", at="gamma") == refusal
 
 

@@ -138,12 +138,12 @@ def test_partition_during_maintenance_stops_and_fences_nothing():
 
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
 @pytest.mark.parametrize("after", [0.5, 2.5])
-def test_maintenance_set_in_an_inquorate_partition_does_not_prevent_failover(where, after):
+def test_maintenance_is_refused_in_a_partition_without_quorum(where, after):
     """The majority takes over when the lease expires, so the minority must have stopped by then."""
     cluster = three({})
     cluster.partition([1], [2, 3])
     cluster.pass_time(after)
-    assert cluster.order(Operation.MAINTENANCE_ON, where) == "OK"
+    assert cluster.order(Operation.MAINTENANCE_ON, where).startswith("this node has no quorum")
     assert not cluster.wait(lambda: len(cluster.running("web")) > 1, 20.0)
     assert cluster.running("web") == ["beta"]
 

@@ -58,7 +58,7 @@ def test_one_way_link_excludes_one_of_three_nodes():
         assert net.totem(n).stats.broken_pairs == ((3, 1),)
     (line,) = [line for line in net.log(2) if "only partly connected" in line]
     assert "node 3 cannot reach node 1 (the reverse direction works)" in line
-    assert "going on with 1 2, without 3" in line
+    assert "Continuing with 1 2, excluding 3" in line
     entered = {n: net.totem(n).stats.operational_entered for n in net.nodes}
     net.pass_time(30)
     for n in net.nodes:

@@ -199,6 +199,7 @@ def test_process_that_dies_during_sync_is_not_resurrected():
     net.settle([1, 2, 3])
     assert seen
     until(net, lambda: a.members == c.members == [(1, 10), (3, 30)])
+    net.pass_time(1)  # the other node may deliver the leave a token rotation later
     for n in (1, 2, 3):
         assert service(net, n, Cpg).processes.members(b"g") == [(1, 10, b"g"), (3, 30, b"g")]
     assert {process.reason for process in a.views[-1][1]} == {Reason.PROCDOWN}

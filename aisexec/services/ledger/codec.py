@@ -45,7 +45,7 @@ class Function(IntEnum):
 _HELLO: Final = struct.Struct("<3Q4I")
 _ESCORT: Final = struct.Struct("<I")
 _RECORD: Final = struct.Struct("<3I2H2I")
-_ABSENCE: Final = struct.Struct("<2I3Bx")
+_ABSENCE: Final = struct.Struct("<2I4B")
 _TERM_MESSAGE: Final = struct.Struct("<2Q6I")
 """The term's id and six numbers, of which a message uses as many as it has fields."""
 

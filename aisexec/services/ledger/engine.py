@@ -103,8 +103,10 @@ class Ledger(Service):
         """On the coordinator, the term that it has begun in this ring and has not ended."""
         self._unsent: list[TermMessage] = []
         self._wants_unleased = False
-        self.known_off: dict[int, int] = {}
-        """The nodes that this node has seen off and has yet to announce, each with the ring at that time."""
+        self.known_off: set[int] = set()
+        """The nodes that this node has seen off and has yet to announce."""
+        self._off_in_ring: set[int] = set()
+        """Those of them that an operator has confirmed while this ring was waiting for all nodes."""
         self._awaited: dict[Use, Set[int]] = {}
         self._restart_deadlines: dict[int, float] = {}
         self._lost_at: dict[int, float] = {}
@@ -154,10 +156,12 @@ class Ledger(Service):
         term = self.term
         if term is None:
             return Claim.NOTHING
-        if all(self.is_released(nodeid, use) for nodeid in term.suspects):
+        awaited = [term.absences[nodeid] for nodeid in term.suspects if not self.is_released(nodeid, use)]
+        if not awaited:
             return Claim.EVERYTHING
-        is_intact = term.knowledge is not Knowledge.BLIND or use in self._two_node_uses
-        return Claim.OWN if is_intact else Claim.NOTHING
+        # Rule OWN. With `two_node`, the peer takes over nothing without proof that this node is off.
+        is_in_doubt = any(absence.may_have_acted for absence in awaited) and use not in self._two_node_uses
+        return Claim.NOTHING if is_in_doubt else Claim.OWN
 
     def is_released(self, nodeid: int, use: Use) -> bool:
         """Return True if a node outside the ring certainly holds nothing of this kind any more."""
@@ -274,7 +278,9 @@ class Ledger(Service):
         """Return True if a member has been told, or is about to be, that its services need no lease."""
         if nodeid not in self.members or not self.may_be_replaced(Use.SERVICES):
             return True
-        return Use.SERVICES in self._leases.records[nodeid].unleased and self._leases.is_confirmed(nodeid)
+        return Use.SERVICES in self._leases.records.get(
+            nodeid, Record()
+        ).unleased and self._leases.is_confirmed(nodeid)
 
     @property
     def can_lift_leases(self) -> bool:
@@ -291,8 +297,6 @@ class Ledger(Service):
         context, term = self.context, self.memory.term
         if term is not None and not term.absences and self.members <= disks:
             return True
-        # A node of release 1.3.4 has no ledger, but keeps maintenance in a file of its own.
-        disks = disks | (context.aisexec_members - self.members)
         return cautious_voters(voters(context), self._leases.records).covers(disks)
 
     # ------------------------------------------------------------- what other services report
@@ -327,14 +331,16 @@ class Ledger(Service):
         voter_set = voters(self.context)
         if self.term is None and voter_set.of(set(self.context.members)) < voter_set.needed:
             return False
+        if self.term is None:
+            self._off_in_ring.add(nodeid)
         self._on_fenced(nodeid)
         return True
 
     def _on_fenced(self, nodeid: int) -> None:
-        self.known_off[nodeid] = self._ring_seq
+        self.known_off.add(nodeid)
         if self._phase is Phase.IN_TERM:
             self._send(ConfirmOff(self.memory.term_id, nodeid))
-        self.context.report_nodes_off(self.known_off.keys())
+        self.context.report_nodes_off(self.known_off)
 
     def _wait_seconds(self, nodeid: int) -> float:
         return wait_ms(self._leases.records.get(nodeid), self._leases.wanted) / 1000
@@ -379,7 +385,7 @@ class Ledger(Service):
 
     def _fence_candidates(self, term: Term) -> Iterator[tuple[int, float]]:
         """Yield the nodes that have to be fenced, each with the earliest time for that."""
-        for nodeid in self._all_blocking() - self.known_off.keys() - {UNLISTED}:
+        for nodeid in self._all_blocking() - self.known_off - {UNLISTED}:
             if not self._is_unfenced(nodeid):
                 # When the cluster starts, a node that is merely slow to boot gets one lease of time.
                 may_be_booting = term.knowledge is Knowledge.BLIND and nodeid not in self._lost_at
@@ -461,7 +467,7 @@ class Ledger(Service):
                 return
             case ConfirmOff() if message.nodeid in self.memory.deadlines:
                 self.memory.clear(message.nodeid, Use.ALL)
-                self.known_off.pop(message.nodeid, None)
+                self.known_off.discard(message.nodeid)
             case AnnounceLease():
                 self._leases.on_announce_lease(sender, message)
             case Stored():
@@ -473,8 +479,7 @@ class Ledger(Service):
         if not self._was_synchronised:
             memory.forget()  # other members may act in this term, so this node is no witness of an older one
             return
-        is_second = memory.is_ring_intact
-        if is_second:  # the ring has lost and regained quorum, so all members know the same
+        if memory.term_id.ring_seq == self._ring_seq:  # the ring has regained quorum: all know the same
             hellos = dict.fromkeys(hellos, self._hello())
         default = self._leases.wanted._replace(unleased=self._two_node_uses, level=0, disk=0, version=0)
         ring = Ring(self._members, self._aisexec_members - self.members, voters(context), default)
@@ -482,10 +487,9 @@ class Ledger(Service):
         continues = memory.begin(term, term.members - self.members, context.now, quorate=context.quorate)
         if not continues:
             # Rule PROOF. A proof from this ring's wait for quorum stays valid: see `confirm_off`.
-            self.known_off = {
-                n: seq for n, seq in self.known_off.items() if seq == self._ring_seq and not is_second
-            }
+            self.known_off &= self._off_in_ring
             self.fencing.cancel_all()
+        self._off_in_ring = set()
         if self._phase is Phase.EXCHANGING:  # the message was delivered in the transitional configuration
             self._leases.begin_term(term.id, term.records)
             self._on_ring_broken()
@@ -535,8 +539,9 @@ class Ledger(Service):
         self._ring_seq, self._members = ring_id.seq, frozenset(members)
         self._hellos, self._has_sent_hello, self._was_synchronised = {}, False, False
         self.memory.on_new_ring(self._members)
+        self.known_off, self._off_in_ring = self.known_off - self._members, set()
         for nodeid in members:
-            for known in (self.known_off, self._lost_at, self._restart_deadlines):
+            for known in (self._lost_at, self._restart_deadlines):
                 known.pop(nodeid, None)
             self.fencing.cancel(nodeid)
 

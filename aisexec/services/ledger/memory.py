@@ -94,8 +94,8 @@ class Memory:
             before, deadline = self.term.absences.get(nodeid, Absence(0)), self.deadlines[nodeid]
             has_expired = before.has_expired or (self._ended_at is not None and deadline <= self._ended_at)
             wait_ms = max(0, ceil(1000 * (deadline - now)))
-            found[nodeid] = Absence(
-                wait_ms, self.cleared.get(nodeid, Use.NONE), before.is_suspect, has_expired
+            found[nodeid] = before._replace(
+                wait_ms=wait_ms, cleared=self.cleared.get(nodeid, Use.NONE), has_expired=has_expired
             )
         return found
 

@@ -63,6 +63,8 @@ class Absence(NamedTuple):
     """True if it may hold things that no table shows."""
     has_expired: bool = False
     """True if its lease was already over while the term lasted."""
+    may_have_acted: bool = False
+    """True since a blind term: it may even have taken over what the members hold according to the table."""
 
 
 class TermId(NamedTuple):

@@ -107,9 +107,8 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         if before is None:
             # A covered term knows every node that has been in a term, so any other node holds nothing.
             is_new = knowledge is Knowledge.COVERED
-            absences[nodeid] = (
-                Absence(0, Use.ALL, False, True) if is_new else Absence(full_wait, is_suspect=True)
-            )
+            unknown = Absence(full_wait, is_suspect=True, may_have_acted=not knowledge)
+            absences[nodeid] = Absence(0, Use.ALL, has_expired=True) if is_new else unknown
             continue
         # Rule EXCLUSIVE: unless the witnesses cover, the other side may believe that it is informed, too.
         is_suspect = before.is_suspect or is_merged or knowledge is not Knowledge.COVERED

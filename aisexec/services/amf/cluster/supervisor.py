@@ -57,6 +57,8 @@ class Supervisor:
         self._idle_reason = RESTARTED
         self._report_in_ring: int | None = None
         """The ring in which this node has sent a report that has not been delivered yet."""
+        self._left_in_ring: int | None = None
+        """The ring in which `NodeLeaving` was delivered. It counts only for that ring, so it is repeated."""
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
 
@@ -157,7 +159,7 @@ class Supervisor:
             return
         is_due = self._must_report_idle or status.is_leaving or (status.has_units and not status.is_ready)
         is_delayed = self._report_delay is not None and self._report_delay.pending
-        if is_delayed or self._is_reporting or status.lifecycle is Lifecycle.LEFT:
+        if is_delayed or self._is_reporting or self._left_in_ring == status.ring_seq:
             return
         if not (is_due or self.readoption.has_unreported):
             return
@@ -189,6 +191,7 @@ class Supervisor:
             return
         self._must_report_idle = False
         if isinstance(message, NodeLeaving):
+            self._left_in_ring = message.ring
             self._status.advance(LifecycleEvent.LEAVE_DELIVERED)
 
     def on_reload(self) -> None:
@@ -247,7 +250,8 @@ class Supervisor:
         counted_on = status.is_ready or self._local.is_busy
         status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON if counted_on else LifecycleEvent.STOP_WHILE_IDLE)
         self.reconcile()
-        return counted_on
+        # The other of two nodes needs `NodeLeaving` even from an idle node, or it would wait for proof.
+        return counted_on or (bool(status.table.cluster.units) and self._takeover.ledger.is_two_node)
 
     def _may_leave_services_running(self) -> bool:
         """Return True if this node is in maintenance, or if its daemon will be back within the lease."""

@@ -33,6 +33,12 @@ def test_proof_is_void_if_the_only_other_member_has_restarted():
     assert (begun.knowledge, begun.absences[3].cleared, begun.suspects) == (Knowledge.BLIND, Use.NONE, {3})
 
 
+def test_doubt_of_a_blind_term_outlasts_the_next_ring():
+    doubted = term({1: hello()}, DEVICE).absences[3]
+    assert doubted.may_have_acted
+    assert term({1: hello(absence=doubted)}, DEVICE, device=True).absences[3].may_have_acted
+
+
 def test_blind_term_waits_for_the_longest_lease_that_any_member_has_recorded():
     assert term({1: hello(NO_TERM), 2: hello(NO_TERM, third=LONG)}).absences[3].wait_ms == 24000
 
