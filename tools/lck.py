@@ -144,7 +144,7 @@ def _run_command(
     try:
         with forwarding_signals() as commands:
             commands.append(Command(parsed.command, environment, lock, LeaseWatch(locks.lease_left)))
-            status = commands[0].wait()
+            status = commands[0].run()
     except OSError as error:
         not_started()
         return _cannot_run(program, error.errno or errno.EIO)

@@ -46,7 +46,10 @@ class Command:
     def __init__(
         self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock, lease: LeaseWatch
     ) -> None:
-        """Start the command. Raise LostError if the lock is already lost."""
+        """Prepare the command, which `run` starts. Raise LostError if the lock is already lost.
+
+        From now on `signal` works. An exit in the middle of the start would leave the lock with the guard.
+        """
         if not lease.ask() or lock.lost:
             raise LostError
         self.refused = ""
@@ -55,15 +58,18 @@ class Command:
         self._lease = lease
         self._status: int | None = None
         self._error = 0
-        self._channel, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._argv, self._environment = argv, environment
+        self._channel, self._guard_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+
+    def _start(self) -> None:
         adopt_orphans()  # inherit the guard's children if it is killed
-        with other, os.fdopen(os.memfd_create("command"), "w+b") as arguments:
-            arguments.write(b"\0".join(map(os.fsencode, argv)))
+        with self._guard_end as other, os.fdopen(os.memfd_create("command"), "w+b") as arguments:
+            arguments.write(b"\0".join(map(os.fsencode, self._argv)))
             arguments.seek(0)
-            passed = other.fileno(), lock.fileno(), arguments.fileno()
+            passed = other.fileno(), self._lock.fileno(), arguments.fileno()
             self._guard = subprocess.Popen(
                 launch("foreground", *passed, os.getpgrp()),
-                env=environment,
+                env=self._environment,
                 pass_fds=passed,
                 process_group=0,  # keep terminal signals away from the guard
             )
@@ -73,12 +79,13 @@ class Command:
         with contextlib.suppress(OSError):
             self._channel.send(bytes([number]))
 
-    def wait(self) -> int:
-        """Wait until all processes have exited, and return the status as waitstatus_to_exitcode() does.
+    def run(self) -> int:
+        """Start the command, wait for all its processes, and return the status as waitstatus_to_exitcode().
 
         Raise OSError if the command cannot be executed, or else LostError or GuardKilledError if it was
         stopped.
         """
+        self._start()
         try:
             self._lease.start()
             lost = self._receive_until_lost()

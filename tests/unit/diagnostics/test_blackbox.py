@@ -191,7 +191,7 @@ def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     env.box.close()
     nothing = run()
     assert (nothing.returncode, nothing.stdout) == (1, "")
-    assert "there is no recording of an earlier one" in nothing.stderr
+    assert "there is no recording of an earlier run" in nothing.stderr
     wrong = run("--file", str(env.log))
     assert (wrong.returncode, wrong.stdout) == (1, "")
     assert "is no flight recording: " in wrong.stderr

@@ -26,8 +26,10 @@ class Lock:
 
 with forwarding_signals() as commands:
     commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1])), LeaseWatch(lambda: 60.0)))
+    if os.environ.get("SIGNAL_BEFORE_START"):
+        os.kill(os.getpid(), int(os.environ["SIGNAL_BEFORE_START"]))
     try:
-        status = commands[0].wait()
+        status = commands[0].run()
     except (LostError, GuardKilledError) as error:
         sys.exit(type(error).__name__)
 sys.exit(status if status >= 0 else 128 - status)

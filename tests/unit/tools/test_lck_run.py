@@ -215,3 +215,10 @@ def test_command_controls_the_terminal():
     os.close(terminal)
     read.close()
     write.close()
+
+
+def test_signal_that_arrives_while_the_command_starts_ends_it_and_frees_the_lock():
+    job = Job("/bin/sleep", "60", env={**os.environ, "SIGNAL_BEFORE_START": str(int(signal.SIGTERM))})
+    job.process.communicate(timeout=TIMEOUT)
+    assert job.process.returncode == 128 + signal.SIGTERM
+    wait_until(job.lock_is_free, TIMEOUT, "the lock is free")

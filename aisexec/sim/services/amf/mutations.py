@@ -25,7 +25,7 @@ from aisexec.services.amf.table.state import Table
 from aisexec.services.ledger.engine import Claim
 from aisexec.services.ledger.fencing import FenceConfig
 from aisexec.sim.plans.mutation import Mutations, Patches
-from aisexec.sim.services.ledger_faults import keeps_nothing, no_lease
+from aisexec.sim.plans.ledger_faults import keeps_nothing, no_lease
 from aisexec_ipc.layouts.amf import HaState
 
 MUTATIONS = Mutations("amf")
