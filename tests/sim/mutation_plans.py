@@ -178,8 +178,8 @@ LCK_CUT_OFF = (
 LCK_AT_THE_BREAK = (
     LCK
     + """
-1.998 lck.lock 3 13 exclusive 10
 2 partition 1,2/3 9
+2.0008 lck.lock 3 13 exclusive 10
 2.1 lck.lock 1 11 exclusive 10
 4.5 lck.use 3 13
 4.7 lck.use 3 13
@@ -234,6 +234,8 @@ LCK_WHILE_LEAVING = (
 3 use 3 14 lck
 3 lck.open 3 14 one
 3 lck.lock 3 14 exclusive 1
+3.5 lck.lock 1 11 exclusive 10
+4.3 lck.use 3 14
 """
 )
 """A client requests a lock while its node is leaving."""
@@ -506,6 +508,10 @@ network latency=0.001 spread=0.0
 timeouts token=0.2 consensus=0.24
 keys msg.guarantee=safe msg.removal=later msg.partition=go
 heal 3.2
+# The timing below assumes a synchronisation without the definitions service.
+0 without 1 14
+0 without 2 14
+0 without 3 14
 0 start 1
 0 start 2
 0 start 3

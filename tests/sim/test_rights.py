@@ -55,14 +55,14 @@ def test_rights_determine_the_accessible_services(executive, uid, gid, services)
 
 
 def answer_to(executive, uid, gid, service, request):
-    """Send a request as the given user and return the error code of the response."""
+    """Send a request as the given user and return the error code of the immediate response, if any."""
     client = 900 + uid
     executive.client_opened(client, service, 1, uid, gid)
     executive.take_effects()
     executive.client_requests(client, [request], 0, executive.now)
     answers = [one for one in executive.take_effects() if isinstance(one, Respond)]
     executive.client_closed(client, executive.now)
-    return CsError(RESPONSE_HEADER.unpack(answers[0].message).error)
+    return CsError(RESPONSE_HEADER.unpack(answers[0].message).error) if answers else None
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,8 @@ def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
     why = layout.pack(amf.AmfEntityRequest(AmfRequest.WHY, layout.size, 0, *names))
     lock = layout.pack(amf.AmfEntityRequest(AmfRequest.ADMIN, layout.size, Operation.LOCK, *names))
     assert answer_to(executive, uid, gid, "amf", why) is CsError.OK
-    assert answer_to(executive, uid, gid, "amf", lock) is (CsError.OK if may_order else CsError.ACCESS)
+    # An accepted command is answered only after it has been delivered and stored.
+    assert answer_to(executive, uid, gid, "amf", lock) is (None if may_order else CsError.ACCESS)
 
 
 def test_read_only_client_is_subject_to_the_iterator_limit(executive):

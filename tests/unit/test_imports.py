@@ -65,6 +65,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.net.settings",
         "aisexec.services.ledger.fence_agents",
         "aisexec.services.amf.model",
+        "aisexec.services.definitions.comparison",
         "aisexec.services.lease_length",
         "aisexec.services.options",
         "aisexec.services.votequorum.options",

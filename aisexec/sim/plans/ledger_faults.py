@@ -5,7 +5,6 @@ from __future__ import annotations
 from aisexec.services.ledger import engine, term
 from aisexec.services.ledger.engine import Claim, Ledger
 from aisexec.services.ledger.messages import Use
-from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.plans.mutation import Patches
 
 
@@ -15,8 +14,8 @@ def no_lease() -> Patches:
 
 
 def never_blind() -> Patches:
-    """Take any witness for enough, so that a term does not wait for nodes that it knows nothing of."""
-    return [(VoterSet, "covers", lambda self, nodes, with_device=False: True)]
+    """Suspect no node, so that a term does not wait for nodes that it knows nothing of."""
+    return [(term.Term, "suspects", property(lambda self: set()))]
 
 
 def keeps_nothing() -> Patches:

@@ -9,7 +9,7 @@ from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.engine import Claim, Ledger
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.lck.program import LckProgram
 from aisexec.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease
@@ -31,7 +31,7 @@ def _lck_never_lost() -> Patches:
 
 @mutation("lck-quorum-ignored", "locks are granted without quorum", "lock exclusion")
 def _lck_quorum_ignored() -> Patches:
-    return [(engine.Lck, "_claim", lambda self: Claim.EVERYTHING)]
+    return [(Ledger, "claim", lambda self, use: Claim.EVERYTHING)]
 
 
 @mutation("lck-never-safe", "locks are granted without safe delivery", "lock exclusion")
