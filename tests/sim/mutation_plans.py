@@ -230,15 +230,16 @@ LCK_STOPPED = (
 LCK_WHILE_LEAVING = (
     LCK
     + """
-2 stop 3 2
+2 stop 3 8
 3 use 3 14 lck
 3 lck.open 3 14 one
 3 lck.lock 3 14 exclusive 1
+3.2 partition 1,2/3 8
 3.5 lck.lock 1 11 exclusive 10
-4.3 lck.use 3 14
+5.8 lck.use 3 14
 """
 )
-"""A client requests a lock while its node is leaving."""
+"""A client requests a lock while its node is leaving, and the node is then cut off."""
 
 LCK_CANCELLED = (
     LCK

@@ -103,16 +103,16 @@ def _waits_without_end() -> Patches:
 @mutation("waits-for-the-dead", "the token waits for a client that has disconnected", "pacing",
           profile="load")  # fmt: skip
 def _waits_for_the_dead() -> Patches:
-    take = polling.ClientPolling.take_requests
+    waited = polling.ClientPolling.waited
 
-    def hopeful(self: polling.ClientPolling) -> int:
+    def hopeful(self: polling.ClientPolling, taken: int, since: float) -> bool:
         there = self._server.connections.keys()
         if vars(self).get("callers", set()) - there:
             self._environment.pause(0.05)
         vars(self)["callers"] = set(there)
-        return take(self)
+        return waited(self, taken, since)
 
-    return [(polling.ClientPolling, "take_requests", hopeful)]
+    return [(polling.ClientPolling, "waited", hopeful)]
 
 
 @mutation("slow-reader-not-awaited", "the token never waits for a client that reads slowly",
