@@ -5,8 +5,8 @@ mode = choice('enabled', 'disabled', default='enabled', change=reload)
 # Command that fences a lost node: a fence agent, or any other command, which gets the node's name as its last
 # argument.
 fence = text(default='', change=reload)
-# With yes and a fence command, a lost node's services fail over only after fencing has succeeded. With no, they also
-# fail over when the node's lease expires.
+# With yes and a fence command, a lost node's services and locks are taken over only after fencing has succeeded. With
+# no, they are also taken over when the node's lease expires.
 fence_required = choice('yes', 'no', default='yes', change=reload)
 # With two_node: how long the node that runs fewer services waits before fencing its peer, so that the two do
 # not fence each other.

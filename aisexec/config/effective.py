@@ -64,14 +64,7 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         amf = build_cluster(loaded.amf, listed, problems, machine, here)
     if amf.groups:
         check_quorum(root, quorum, problems)
-        check_fence(root, machine, problems)
-    elif root.one("amf").value("fence"):
-        what = "amf.fence has no effect, because amf.conf defines no services"
-        problems.warning(
-            root.one("amf").where_of("fence"),
-            what,
-            "if the cluster only uses locks, add a quorum device instead",
-        )
+    check_fence(root, machine, problems)
     allowed = rights(root, problems)
     found = _in_order(loaded.problems.found + problems.found, loaded.path)
     if network is None:

@@ -5,13 +5,16 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.icmap import text
 from aisexec.services.ledger.engine import LEVEL_KEY, WAITING_KEY, Claim, Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge
-from aisexec.sim.cluster.history import Notified
+from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.cluster.history import Answered, Notified
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
@@ -99,3 +102,47 @@ def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():
     )
     jobs = [one for one in result.history.records if isinstance(one, Notified) and one.event == "job"]
     assert [job.content[0] for job in jobs] == [1, 3]
+
+
+def test_node_that_is_absent_at_the_start_is_fenced_after_one_lease():
+    cluster = Failover(WEB, 3, {"amf.fence": text("/usr/local/sbin/power-off")})
+    for name in ("alpha", "beta"):
+        cluster.node(name).start()
+    alpha = ledger(cluster, "alpha")
+    assert cluster.wait(lambda: alpha.term, 10)
+    assert not cluster.wait(lambda: cluster.fence_devices.switched or cluster.running("web"), alpha.lease)
+    assert cluster.runs("web", "alpha")
+    assert cluster.fence_devices.switched == [("gamma", "off")]
+
+
+def test_two_node_takeover_does_not_apply_to_a_peer_that_is_already_lost():
+    cluster = running(2, quorum=QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True))
+    cluster.partition([1], [2])
+    cluster.settle([2])
+    beta = cluster.node("beta")
+    beta.executive.map.set("amf.two_node_takeover", text("yes"))
+    assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 20)
+
+
+DEVICE = "seed 1\nnodes 1 2\nquorum provider=1 device=1\nheal 60\n0 start 1\n0 start 2\n1 use 1 10 amf\n"
+
+
+def records_of(plan):
+    result = run(parse(plan))
+    assert not result.failed, result.what
+    return result.history.records
+
+
+def test_maintenance_is_refused_while_the_peer_could_boot_without_knowing_of_it():
+    records = records_of(DEVICE + "8 leave 2\n12 use 1 11 amf\n12 amf.order 1 11 maintenance_on cluster\n")
+    errors = [one.error for one in records if isinstance(one, Answered) and 12 <= one.at < 13]
+    assert CsError.BAD_OPERATION in errors
+
+
+@pytest.mark.parametrize(("fault", "takes_over"), [("unplug", True), ("lose", False)])
+def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault, takes_over):
+    records = records_of(DEVICE + f"8 unplug 1\n8 {fault} 2\n10 start 2\n1 use 1 10 amf\n")
+    starts = [
+        one for one in records if isinstance(one, Notified) and one.event == "runs" and 10 < one.at < 60
+    ]
+    assert bool(starts) == takes_over

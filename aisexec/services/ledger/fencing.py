@@ -124,12 +124,12 @@ class Fence:
             log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
             yield from self._sleep(delay)
         pause = FENCE_RETRY_MIN
-        log(LOG_NOTICE, f"Fencing {name} (node lost); its services fail over when fencing succeeds")
+        log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when fencing succeeds")
         self.progress = f"fencing of {name}"
         while problem := (yield from self._power_off()):
             self.progress = f"fencing of {name}, which has failed so far: {problem}"
             until = "fencing succeeds" if self._config.is_required else "its lease expires"
-            text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; its services fail over when"
+            text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; takeover follows when"
             log(LOG_ERR, f"{text} {until}. If {name} is powered off, run: aisexec-amf gone {name}")
             yield from self._sleep(pause)
             pause = min(2 * pause, FENCE_RETRY_MAX)

@@ -19,8 +19,8 @@ from aisexec.services.cpg import engine as cpg
 from aisexec.services.votequorum import counting as votequorum_counting
 from aisexec.services.votequorum import state as votequorum_state
 from aisexec.sim.cluster.watched import WatchedExecutive
-from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.plans.ledger_faults import never_blind
+from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem import commit, core, interrupted, operational, recovery, ring, stack, wire
 from aisexec.totem._flow_control import FlowControl

@@ -286,7 +286,7 @@ def test_warnings_about_quorum(tmp_path: Path, quorum: str, expected: str) -> No
     assert all(expected in line for line in found)
 
 
-def test_fence_without_services_gives_a_warning(tmp_path: Path) -> None:
+def test_fence_is_checked_without_services_because_locks_use_it(tmp_path: Path) -> None:
     one = nodelist("nodeid:1 ring0_addr:192.0.2.1")
-    (line,) = messages(configure(tmp_path, rest=one + "amf {\nfence: x\n}\n"))
-    assert "amf.conf defines no services" in line
+    (line,) = messages(configure(tmp_path, rest=one + "amf {\nfence: fence_ipmilan\n}\n"))
+    assert "has no fence options" in line

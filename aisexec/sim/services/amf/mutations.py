@@ -24,8 +24,8 @@ from aisexec.services.amf.table import reload
 from aisexec.services.amf.table.state import Table
 from aisexec.services.ledger.engine import Claim
 from aisexec.services.ledger.fencing import FenceConfig
-from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.plans.ledger_faults import keeps_nothing, no_lease
+from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.amf import HaState
 
 MUTATIONS = Mutations("amf")

@@ -10,9 +10,9 @@ from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
 from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.lck.program import LckProgram
-from aisexec.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease
 from aisexec_ipc.jobs import Job
 
 MUTATIONS = Mutations("lck")
