@@ -97,7 +97,11 @@ class BufferTable:
         if not COOKIE_OFFSET + COOKIE.size <= size <= BUFFER_BYTES_PER_CLIENT_MAX:
             raise BufferError(errno.EINVAL, f"buffer of {size} bytes", path)
         if len(self._maps) >= BUFFERS_PER_CLIENT_MAX or self._bytes + size > BUFFER_BYTES_PER_CLIENT_MAX:
-            raise BufferError(errno.EMFILE, f"{len(self._maps)} buffers of {self._bytes} bytes open", path)
+            raise BufferError(
+                errno.EMFILE,
+                f"client buffer limit reached: {len(self._maps)} open, {self._bytes} bytes in total",
+                path,
+            )
         if self._count.open >= BUFFERS_MAX:
             raise BufferError(errno.EMFILE, f"{BUFFERS_MAX} buffers of all clients are open", path)
 

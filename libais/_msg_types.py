@@ -157,7 +157,7 @@ def message_head(
     if size > DATA_MAX:
         raise TooBigError(f"{what}: {size} bytes, limit {DATA_MAX}")
     if len(sender) > NAME_MAX:
-        raise InvalidParamError(f"{what}: a name of {len(sender)} bytes, limit {NAME_MAX}")
+        raise InvalidParamError(f"{what}: the sender name has {len(sender)} bytes; the limit is {NAME_MAX}")
     if not 0 <= priority < PRIORITIES:
         raise InvalidParamError(f"{what}: priority {priority} is not between 0 and {PRIORITIES - 1}")
     return MsgMessage(type, version, size, len(sender), priority)

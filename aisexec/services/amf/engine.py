@@ -255,7 +255,7 @@ class Amf(Service):
                 self.local.on_agent_notified(sender, message)
 
     def _after_message(self) -> None:
-        """Schedule the changed groups, let the local units follow, and publish what has changed."""
+        """Schedule the changed groups, update local units to match the table, and publish the changes."""
         table, is_coordinator = self.table, self.status.is_coordinator
         had_backlog = bool(table.dirty_groups)
         schedule(table)

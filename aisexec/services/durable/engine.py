@@ -89,7 +89,8 @@ class Durable(Service):
         return self._agreement.view is not None
 
     def _pause_retention(self) -> None:
-        """Exclude the time without a view from retention timers. This runs before a sync and on resuming."""
+        """Extend retention timers by the time durable state was unavailable. Runs before sync and on resume.
+        """
         for owner in self._owners:
             owner.pause_retention(self._writable_until)
         self._writable_until = self.context.now

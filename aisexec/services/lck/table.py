@@ -122,7 +122,7 @@ class Table:
         self.number = 0
         """The highest fencing token that has been granted or reserved with a grant."""
         self.is_granting = False
-        """True if locks may be granted. False in a membership change, or without the right to grant."""
+        """False during a membership change, and while this partition is not allowed to grant locks."""
         self.restricted_to: frozenset[bytes] | None = None
         """The only resources that may be granted, or None for no restriction. It is set under Claim.OWN."""
         self.present: frozenset[int] = frozenset()

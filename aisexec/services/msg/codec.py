@@ -482,7 +482,7 @@ def _unpack_entry(head: EntryHead, body: bytes) -> m.Entry:
             return m.AppliedEntry(key.nodeid, serials, bool(head.detail))
         case Kind.MOVED:
             if age(_key_in(body)) >= age(key):
-                raise BadMessageError(f"queue {key} is redirected to a queue that is not older")
+                raise BadMessageError(f"invalid redirect of queue {key}: the target must be an older queue")
             return m.MovedEntry(key, _key_in(body))
         case Kind.REFUSED:
             return m.RefusedEntry(key)

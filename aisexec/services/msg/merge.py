@@ -140,7 +140,7 @@ def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Q
 
 
 def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
-    """Return True if every partition in `others` has missed an open or send that one of `holders` saw."""
+    """Return True if each of `others` lacks the last change that one of `holders` made to queue `key`."""
     changes = [one.queues[key].changed for one in holders]
     return all(any(not other.has_applied(*change) for change in changes) for other in others)
 

@@ -203,7 +203,7 @@ class MovedEntry(NamedTuple):
 
 
 class RefusedEntry(NamedTuple):
-    """Records a refused Send. Another partition may have accepted the same Send as the ring broke."""
+    """A Send that this partition refused. The merge checks whether another partition accepted it."""
 
     message: Key
 

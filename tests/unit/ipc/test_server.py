@@ -1270,7 +1270,7 @@ def test_number_and_bytes_of_buffers_are_limited(monkeypatch: pytest.MonkeyPatch
     try:
         monkeypatch.setattr(zerocopy_module, "BUFFERS_PER_CLIENT_MAX", 5)
         cookies = [make() for _ in range(5)]
-        with pytest.raises(OSError, match="buffers of"):
+        with pytest.raises(OSError, match="buffer limit reached"):
             make()
         table.release(cookies[0])
         make()

@@ -53,7 +53,8 @@ class Supervisor:
             status, send, local, takeover, self.readoption, self._on_lease_expired
         )
         self._must_report_idle = False
-        """True if the table's assignments for this node are void: it has to stop everything and say so."""
+        """True if this node's assignments are invalid, so it must stop its units and report that it is idle.
+        """
         self._idle_reason = RESTARTED
         self._report_in_ring: int | None = None
         """The ring in which this node has sent a report that has not been delivered yet."""
@@ -199,7 +200,7 @@ class Supervisor:
         self._report_in_ring = None
 
     def on_table_adopted(self) -> None:
-        """Start re-adoption if services run here and the table adopted in a merge knows nothing of them."""
+        """Start re-adopting the services that run here if the table received in a merge lacks them."""
         status = self._status
         if status.has_units and not status.is_ready and not self._must_report_idle and self._local.is_busy:
             self.readoption.start()

@@ -58,7 +58,7 @@ class Takeover:
         return self.ledger.has_provider or self.ledger.is_only_node or self._status.in_maintenance
 
     def on_new_ring(self, lost: Set[int]) -> None:
-        """Start waiting for the nodes that the agreed table counts on and that do not participate."""
+        """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
         self.lost, self.idle, self._releasing = set(lost), set(), set()
         self._logged &= self.lost
         self.update_ledger()

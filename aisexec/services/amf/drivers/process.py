@@ -91,7 +91,7 @@ class ProcessDriver:
         return (yield from self._run(component, component.instantiate, timeout, keeps=True))
 
     def _await_start(self, component: Component, number: int) -> Steps:
-        """Wait for the result of a start request, under whose number the guard later reports the exit."""
+        """Wait for a start request's result. On success, save `number` to match the guard's exit report."""
         if not (problem := (yield).problem):
             self._env.exit_requests[component.name] = number
         return problem
