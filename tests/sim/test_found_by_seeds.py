@@ -13,7 +13,7 @@ FOUND = [
     ("short-ones-first", "load", 9),
     ("sender-not-limited", "load", 56),
     ("lck-command-outlives", "lck", 7),
-    ("lck-lease-from-now", "lck", 210),
+    ("lck-lease-from-now", "lck", 253),
     ("lck-goodbye-at-once", "lck", 44),
     ("lck-own-numbers", "lck", 1),
     ("lck-ghosts", "lck", 29),
@@ -26,7 +26,7 @@ FOUND = [
     ("amf-waits-for-the-dead", "amf", 6),
     ("amf-new-name-at-once", "amf", 262),
     ("amf-same-file-same-table", "amf", 180),
-    ("msg-overtakes-itself", "reunions", 47),
+    ("msg-overtakes-itself", "reunions", 116),
     ("newcomer-knows-nothing", "msg", 6),
     ("begins-at-zero", "crashes", 2),
 ]

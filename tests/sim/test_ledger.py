@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.icmap import text
+from aisexec.icmap import text, u8
 from aisexec.services.ledger.engine import LEVEL_KEY, WAITING_KEY, Claim, Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.ledger.messages import Use
@@ -122,6 +122,34 @@ def test_two_node_takeover_does_not_apply_to_a_peer_that_is_already_lost():
     beta = cluster.node("beta")
     beta.executive.map.set("amf.two_node_takeover", text("yes"))
     assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 20)
+
+
+def test_absent_voter_without_a_fence_device_blocks_nothing():
+    cluster = Failover(WEB.replace("}", " nodes = alpha beta\n}"), 3, {"amf.fence": text("fence_ipmilan")})
+    for name in ("alpha", "beta"):
+        cluster.node(name).start()
+    assert cluster.runs("web", "alpha")
+    assert ledger(cluster, "alpha").claim(Use.LOCKS) is Claim.EVERYTHING
+
+
+def test_node_that_is_cut_off_cannot_lift_its_own_lease_with_two_node():
+    cluster = running(2)
+    cluster.partition([1], [2])
+    cluster.settle([1])
+    cluster.node("alpha").executive.map.set("quorum.two_node", u8(1))
+    assert ledger(cluster, "alpha").is_two_node
+    assert ledger(cluster, "alpha").may_be_replaced(Use.SERVICES)
+
+
+def test_node_that_is_upgraded_in_maintenance_says_so_in_its_first_hello():
+    cluster = running()
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    alpha = cluster.node("alpha")
+    alpha.leave()
+    cluster.settle([2, 3])
+    alpha.disk.store(LEDGER_FILE, b"")  # release 1.3.4 wrote none
+    alpha.start()
+    assert Use.SERVICES in ledger(cluster, "alpha")._hello().records[1].unleased
 
 
 DEVICE = "seed 1\nnodes 1 2\nquorum provider=1 device=1\nheal 60\n0 start 1\n0 start 2\n1 use 1 10 amf\n"

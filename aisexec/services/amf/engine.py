@@ -153,6 +153,9 @@ class Amf(Service):
         self._attributes.on_disconnected(client)
         self._commands.pending.on_disconnected(client.id)
 
+    def start(self) -> None:
+        self._supervisor.on_start()
+
     def on_guard_event(self, event: ProgramEvent) -> None:
         if isinstance(event, Resumed):
             self._supervisor.on_guard_resumed(event)
@@ -338,6 +341,8 @@ class Amf(Service):
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         if new.amf != self.table.cluster:
             self._reload(new.amf)
+        if old.quorum.two_node and not new.quorum.two_node:  # the guard has to enforce a lease from now on
+            self._service_lease.update_maintenance()
         self._on_ledger_changed()
 
     def on_definitions_changed(self) -> None:

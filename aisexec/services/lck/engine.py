@@ -360,12 +360,12 @@ class Lck(Service):
     def on_leaving(self) -> bool:
         """Start handing over this node's locks; return True if a Leave message will be sent.
 
-        With `two_node` it is always sent, because it proves to the peer that this node holds nothing.
+        With `two_node` or a fence it is always sent, as the proof that this node holds nothing.
         """
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if known or self._ledger.is_two_node:
+        if known or self._ledger.is_two_node or self._ledger.fencing.config.command:
             self._leaving.begin()
             return True
         return False

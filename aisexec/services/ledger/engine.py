@@ -13,7 +13,7 @@ from aisexec.services.base import Context, Message, Service
 from aisexec.services.lease import configured_lease
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.codec import Function
-from aisexec.services.ledger.fencing import Fencing
+from aisexec.services.ledger.fencing import FencePolicy, Fencing
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.memory import Memory
 from aisexec.services.ledger.messages import (
@@ -111,8 +111,7 @@ class Ledger(Service):
         self._restart_deadlines: dict[int, float] = {}
         self._lost_at: dict[int, float] = {}
         self._names: dict[int, str] = dict(context.options.names)
-        self._is_unfenced: Callable[[int], bool] = lambda nodeid: False
-        self._workload: Callable[[int], int] = lambda nodeid: 0
+        self._policy = FencePolicy()
         self._subscribers: list[Callable[[], None]] = []
         self._answers: object = None
         self._timer: Alarm | None = None
@@ -160,7 +159,7 @@ class Ledger(Service):
         if not awaited:
             return Claim.EVERYTHING
         # Rule OWN. With `two_node`, the peer takes over nothing without proof that this node is off.
-        is_in_doubt = any(absence.may_have_acted for absence in awaited) and use not in self._two_node_uses
+        is_in_doubt = any(absence.may_have_acted for absence in awaited) and use not in self._kept_uses
         return Claim.NOTHING if is_in_doubt else Claim.OWN
 
     def is_released(self, nodeid: int, use: Use) -> bool:
@@ -186,9 +185,17 @@ class Ledger(Service):
             return False
         if use in self._leases.records.get(nodeid, Record()).unleased | self._two_node_uses:
             return True
-        # A paused machine outlives any lease. Maintenance suspends fencing, and must not block locks.
-        is_fenced = use is Use.SERVICES or (use is Use.LOCKS and not self._is_unfenced(nodeid))
-        return is_fenced and self.fencing.config.is_required
+        if not self.fencing.config.is_required:
+            return False
+        # A paused machine outlives any lease. But a node that only votes often has no fence device, and
+        # maintenance suspends fencing. Neither must block the cluster.
+        if use is Use.SERVICES:
+            return self._policy.hosts_services(nodeid)
+        return (
+            use is Use.LOCKS
+            and self.fencing.config.has_device(nodeid)
+            and not self._policy.is_in_maintenance(nodeid)
+        )
 
     @property
     def is_two_node(self) -> bool:
@@ -202,6 +209,12 @@ class Ledger(Service):
             return Use.NONE
         values = self.context.map
         return Use(Use.DURABLE + sum(use for use, key in _TAKEOVER_KEYS.items() if values.text(key) != "yes"))
+
+    @property
+    def _kept_uses(self) -> Use:
+        """Those of `_two_node_uses` that the peer knows of (rule COVER): a reload may just have set them."""
+        relied = self._leases.relied
+        return Use.NONE if relied is None else self._two_node_uses & relied.unleased
 
     def waiting_for(self, use: Use) -> list[str]:
         """Return what keeps this partition from granting or taking over, as phrases to follow "waiting for".
@@ -219,7 +232,7 @@ class Ledger(Service):
         if not self._needs_proof(nodeid, use):
             seconds = max(0.0, self.memory.deadlines.get(nodeid, now) - now)
             return f"the lease of {name} to expire, in {seconds:.1f} s"
-        if self.fencing.config.command and not self._is_unfenced(nodeid):
+        if self.fencing.config.command and not self._policy.is_in_maintenance(nodeid):
             return self.fencing.progress(nodeid) or f"fencing of {name}"
         return f"{name} to rejoin; if it is powered off, run: aisexec-amf gone {name}"
 
@@ -255,7 +268,7 @@ class Ledger(Service):
 
     def may_be_replaced(self, use: Use) -> bool:
         """Return True if other nodes take over from this one once its lease has expired."""
-        return not (self.is_only_node or use in self._two_node_uses)
+        return not (self.is_only_node or use in self._kept_uses)
 
     @property
     def is_only_node(self) -> bool:
@@ -309,10 +322,9 @@ class Ledger(Service):
             self._awaited[use] = frozenset(nodes)
             self.update_fencing()
 
-    def set_fence_policy(self, is_unfenced: Callable[[int], bool], workload: Callable[[int], int]) -> None:
-        """Let AMF say which nodes are in maintenance, and how many services each would lose in a fence race.
-        """
-        self._is_unfenced, self._workload = is_unfenced, workload
+    def set_fence_policy(self, policy: FencePolicy) -> None:
+        """Let AMF say what fencing depends on."""
+        self._policy = policy
 
     def leave(self, nodeid: int, use: Use) -> None:
         """Record, when its leave message is delivered, that a member has given up everything of this kind."""
@@ -386,7 +398,7 @@ class Ledger(Service):
     def _fence_candidates(self, term: Term) -> Iterator[tuple[int, float]]:
         """Yield the nodes that have to be fenced, each with the earliest time for that."""
         for nodeid in self._all_blocking() - self.known_off - {UNLISTED}:
-            if not self._is_unfenced(nodeid):
+            if not self._policy.is_in_maintenance(nodeid):
                 # When the cluster starts, a node that is merely slow to boot gets one lease of time.
                 may_be_booting = term.knowledge is Knowledge.BLIND and nodeid not in self._lost_at
                 start = self.memory.deadlines[nodeid] if may_be_booting else -inf
@@ -395,7 +407,7 @@ class Ledger(Service):
     def _fence_delay(self, nodeid: int) -> float:
         """Decide a two-node fence race: the node with fewer active services waits, or else the higher id."""
         here = self.context.nodeid
-        wins = (self._workload(here), -here) > (self._workload(nodeid), -nodeid)
+        wins = (self._policy.workload(here), -here) > (self._policy.workload(nodeid), -nodeid)
         return 0.0 if wins or not self.is_two_node else self.fencing.config.delay
 
     # ------------------------------------------------------------- events of this node

@@ -62,6 +62,12 @@ class FenceConfig:
         """The seconds that the node with fewer services waits in a two-node fence race."""
         return self._context.map.number("amf.fence_delay", FENCE_DELAY_MS) / 1000
 
+    def has_device(self, nodeid: int) -> bool:
+        """Return False if the command is a fence agent and the nodelist has no options for this node."""
+        with suppress(ValueError):  # a broken command must not turn a required fence into an optional one
+            return read_agent(self.command) is None or bool(self.device_options(nodeid))
+        return True
+
     def device_options(self, nodeid: int) -> str:
         """Return the `fence` setting in a node's section of the nodelist."""
         values = self._context.map
@@ -71,6 +77,15 @@ class FenceConfig:
             if values.number(node + "nodeid") == nodeid or (name and values.text(node + "name") == name):
                 return values.text(node + "fence")
         return ""
+
+
+class FencePolicy(NamedTuple):
+    """What AMF knows about a node, by its id."""
+
+    is_in_maintenance: Callable[[int], bool] = lambda nodeid: False
+    hosts_services: Callable[[int], bool] = lambda nodeid: True
+    workload: Callable[[int], int] = lambda nodeid: 0
+    """The number of services that the node would lose in a fence race."""
 
 
 class Hooks(NamedTuple):

@@ -99,12 +99,22 @@ class Supervisor:
         if status.synchronised and status.is_guard_ready and is_steady and not status.in_maintenance:
             self.maintenance.confirm_lease()
         # The other nodes may rely on this node's lease again once its guard enforces one or runs nothing.
-        has_lease = (
-            status.is_guard_ready and not self.readoption.is_pending
-        ) or not status.table.cluster.units
+        is_enforced = self.service_lease.lease.is_running or not self._local.is_busy
+        is_known = status.is_guard_ready and not self.readoption.is_pending
+        has_lease = is_enforced and (is_known or not status.table.cluster.units)
         is_wanted = status.in_maintenance or status.table.is_in_maintenance(status.nodeid)
         if status.synchronised and has_lease and not is_wanted:
             self._takeover.ledger.want_unleased(False)
+
+    def on_start(self) -> None:
+        """Tell the ledger of maintenance at once: after an upgrade from 1.3.4, only AMF's file has it."""
+        if self._is_in_maintenance_by_file:
+            self._takeover.ledger.want_unleased(True)
+
+    @property
+    def _is_in_maintenance_by_file(self) -> bool:
+        stored = self._context.machine.load(ADMIN_STATE_FILE)
+        return is_in_maintenance_by_file(self._status.table, stored, self._status.nodeid)
 
     def void_assignments(self, reason: str) -> None:
         """Make this node stop everything and then report that it is idle, for the given reason."""
@@ -257,7 +267,7 @@ class Supervisor:
     def _may_leave_services_running(self) -> bool:
         """Return True if this node is in maintenance, or if its daemon will be back within the lease."""
         machine, takeover = self._context.machine, self._takeover
-        if is_in_maintenance_by_file(self._status.table, machine.load(ADMIN_STATE_FILE), self._status.nodeid):
+        if self._is_in_maintenance_by_file:
             return True  # the guard knows whether a lease applies
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
         is_safe_from_fencing = self.readoption.has_all_hellos or not takeover.ledger.fencing.config.command

@@ -12,6 +12,7 @@ from aisexec.services.amf.messages import ReleaseNode, Send
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.base import Context
 from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.fencing import FencePolicy
 from aisexec.services.ledger.messages import Use
 from aisexec.totem.types import LOG_NOTICE
 
@@ -30,7 +31,7 @@ class Takeover:
         """The mismatched members that have reported in this ring that they run nothing."""
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        ledger.set_fence_policy(lambda nodeid: status.table.is_in_maintenance(nodeid), self._workload)
+        ledger.set_fence_policy(FencePolicy(self._is_in_maintenance, self._hosts_services, self._workload))
 
     def claim(self) -> Claim:
         """Return which services this partition may run."""
@@ -118,6 +119,12 @@ class Takeover:
                     LOG_NOTICE, f"{self.ledger.name_of(nodeid)} was lost: its services {outlook}"
                 )
         self._logged = set(self.lost)
+
+    def _is_in_maintenance(self, nodeid: int) -> bool:
+        return self._status.table.is_in_maintenance(nodeid)
+
+    def _hosts_services(self, nodeid: int) -> bool:
+        return nodeid in self._status.table.nodes or nodeid in self.lost
 
     def _workload(self, nodeid: int) -> int:
         table = self._status.table
