@@ -241,7 +241,7 @@ def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, m
     table = cluster.engine("alpha").table
     assert cluster.wait(lambda: len(table.present) == 2 and table.may_assign, 10.0)
     reasons = list(why(table, find_entity(table.cluster, "db"), 0))
-    assert ("It may be running on beta, which has not yet reported its services." in reasons) is not in_time
+    assert ("The cluster is starting and is waiting for beta." in reasons) is not in_time
     assert_undisturbed(cluster, since)
     assert cluster.running("db") == ["beta"]
 

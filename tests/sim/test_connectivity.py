@@ -65,7 +65,7 @@ def test_one_way_link_excludes_one_of_three_nodes():
         assert net.totem(n).stats.operational_entered <= entered[n] + 2
     net.heal()
     net.settle([1, 2, 3], within=20)
-    assert any("All nodes hear each other again" in line for line in net.log(2))
+    assert any("All nodes can reach each other again" in line for line in net.log(2))
     assert net.totem(2).stats.broken_pairs == ()
     check(net)
 

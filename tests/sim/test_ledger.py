@@ -10,6 +10,7 @@ from aisexec.services.ledger.engine import LEVEL_KEY, WAITING_KEY, Claim, Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge
+from aisexec.services.votequorum.config import TWO_NODE_KEY
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Answered, Notified
 from aisexec.sim.cluster.run import run
@@ -136,7 +137,7 @@ def test_node_that_is_cut_off_cannot_lift_its_own_lease_with_two_node():
     cluster = running(2)
     cluster.partition([1], [2])
     cluster.settle([1])
-    cluster.node("alpha").executive.map.set("quorum.two_node", u8(1))
+    cluster.node("alpha").executive.map.set(TWO_NODE_KEY, u8(1))
     assert ledger(cluster, "alpha").is_two_node
     assert ledger(cluster, "alpha").may_be_replaced(Use.SERVICES)
 

@@ -94,6 +94,8 @@ class Amf(Service):
         self.sync = sync = TableSync(context, status)
         self._takeover = takeover = Takeover(context, status, send, ledger)
         self._ledger = ledger
+        self._awaits_ledger = False
+        """True from the end of synchronisation until the ledger knows whether the ring has a term."""
         ledger.subscribe(self._on_ledger_changed)
         self._handshake = handshake = Handshake(
             context, status, ledger, lambda: self._coordinator.announce_claim()
@@ -333,6 +335,8 @@ class Amf(Service):
     # Quorum, lost nodes and reloads.
 
     def _on_ledger_changed(self) -> None:
+        if self._awaits_ledger:
+            self.on_synchronised()
         self._coordinator.announce_claim()
         self._takeover.release()
         if self.status.synchronised and self.table.maintenance:
@@ -380,7 +384,7 @@ class Amf(Service):
 
     def on_configuration(self, change: Configuration) -> None:
         # From the transitional configuration on, members may deliver different messages, so units hold still.
-        self.status.synchronised = self._service_lease.lease.valid = False
+        self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.reconcile()
@@ -438,6 +442,10 @@ class Amf(Service):
         self.local.resend_reports()
 
     def on_synchronised(self) -> None:
+        # Reports that were held back must follow `Go`, which decides what a partition keeps.
+        self._awaits_ledger = self._ledger.is_deciding
+        if self._awaits_ledger:
+            return
         self.status.synchronised = True
         self._outbox.closed = False
         if self.table.cluster.units:

@@ -22,7 +22,8 @@ def check(history: History) -> None:
     is_due, servers = must_serve(history), set(history.alive) - history.corosync
     for record in snapshots_of(history, "amf", "rest"):
         content = record.content
-        if not (is_due or content.may_assign):
+        # A node with other definitions keeps no table. The other nodes' tables show what runs.
+        if not content.digest or not (is_due or content.may_assign):
             continue
         exempt = content.suspended if is_due else content.suspended | content.stranded
         for service in sorted({*ON_ONE} - exempt):
