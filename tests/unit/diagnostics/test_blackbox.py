@@ -194,5 +194,5 @@ def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     assert "there is no recording of an earlier run" in nothing.stderr
     wrong = run("--file", str(env.log))
     assert (wrong.returncode, wrong.stdout) == (1, "")
-    assert "is no flight recording: " in wrong.stderr
+    assert "is not a flight recording: " in wrong.stderr
     assert run("--fil").returncode == 1
