@@ -113,7 +113,7 @@ byte new_disk;            /* the node that has lost its disk and has not stored 
 byte view[N];             /* on disk: the members of the last view that the node was in */
 byte newest = NODES;      /* the nodes whose view is the newest one */
 byte has_data = NODES;    /* the disks that have every acknowledged change */
-byte continuous;          /* the nodes that have been in informed terms only since their view began */
+byte continuous;          /* the nodes that can have missed no term since their view began */
 byte writable;            /* the nodes that accept changes */
 #endif
 
@@ -273,7 +273,9 @@ inline begin_term(i) {
     EACH(a, members) table = table | owner[a] & BIT(a) END;
     table = (holds & members -> holds & members : table);
 #ifdef DURABLE
-    continuous = continuous & ~members | (informed -> continuous & members & witnesses[source] : 0);
+    /* With the device as its witness, another term need not have waited for our lease before it wrote. */
+    b = covered || (informed && !DEVICE_VOTE);
+    continuous = continuous & ~members | (b -> continuous & members & witnesses[source] : 0);
 #endif
 #ifdef ADMIN
     longest = 0;

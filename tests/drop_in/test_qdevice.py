@@ -110,6 +110,7 @@ def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(
     device.stop(1)
     cluster[1].stop()
     cluster[2].start()
+    cluster.wait_together([2])
     device.start(2)
     device.wait_votes({2: (2, True, "A,V,NMW")})
     cluster.wait_for(lambda: "node1 to rejoin" in amf(2, "why", "db")[1], 40, "node 2 waits for node 1")

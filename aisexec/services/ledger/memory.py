@@ -20,7 +20,8 @@ class Memory:
         self.term: Term | None = None
         self.began_at = 0.0
         self.lineage = 0
-        """Stays the same for as long as each term is informed and continues this node's previous term."""
+        """Stays the same for as long as each term continues this node's last, and can have missed no other.
+        """
         self.deadlines: dict[int, float] = {}
         """For each node outside the term's ring, the time when its lease is over and its clients have
         stopped.
@@ -47,7 +48,7 @@ class Memory:
     def begin(self, term: Term, escorts: Set[int], now: float, *, quorate: bool) -> bool:
         """Adopt a term that has just begun. Return True if it continues this node's previous term."""
         continues = self.term is not None and term.previous == self.term.id
-        self.lineage += not continues
+        self.lineage += not continues or term.may_have_missed_term
         leaving = {nodeid: use for nodeid, use in self.cleared.items() if nodeid in term.members}
         self.cleared = {nodeid: absence.cleared for nodeid, absence in term.absences.items()} | leaving
         self.deadlines = {nodeid: now + absence.wait_ms / 1000 for nodeid, absence in term.absences.items()}

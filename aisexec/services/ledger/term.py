@@ -52,6 +52,8 @@ class Term:
     records: dict[int, Record]
     absences: dict[int, Absence]
     """Every node that may exist and is not a member."""
+    may_have_missed_term: bool
+    """True if another partition may have acted on anything that the members did not hold."""
 
     @property
     def suspects(self) -> set[int]:
@@ -118,7 +120,9 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
             wait_ms=before.wait_ms if keeps_counting else full_wait, is_suspect=is_suspect
         )
     previous = source.last_term if knowledge else NO_TERM
-    return Term(begin.term, ring.members, knowledge, previous, records, absences)
+    # With a quorum device as their witness, the other nodes need not have waited for our lease.
+    may_have_missed_term = not knowledge or (knowledge is Knowledge.INFORMED and voters.device > 0)
+    return Term(begin.term, ring.members, knowledge, previous, records, absences, may_have_missed_term)
 
 
 def _joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:

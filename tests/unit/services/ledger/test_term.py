@@ -53,7 +53,9 @@ def test_corosync_node_is_a_witness_only_if_it_has_stayed(escorts, knowledge):
     [(True, True, Knowledge.COVERED), (False, True, Knowledge.INFORMED), (False, False, Knowledge.BLIND)],
 )
 def test_quorum_device_is_a_witness_only_if_it_has_voted_without_a_break(device, lease, knowledge):
-    assert term({1: hello()}, DEVICE, device=device, lease=lease).knowledge is knowledge
+    begun = term({1: hello()}, DEVICE, device=device, lease=lease)
+    assert begun.knowledge is knowledge
+    assert begun.may_have_missed_term is not device
 
 
 @pytest.mark.parametrize(("new_disk", "unleased"), [(True, Use.ALL), (False, Use.NONE)])
