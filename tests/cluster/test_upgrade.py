@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
+import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -133,11 +134,14 @@ class Reader(threading.Thread):
 def check_total_order(cluster: Cluster) -> None:
     """Check that the CPG messages of all nodes arrive in the same order everywhere."""
     with ExitStack() as stack:
-        handles = []
+        handles, group = [], uuid.uuid4().hex
         for node in cluster.nodes.values():
             with inside(node):
                 handles.append(stack.enter_context(cpg.Handle(retry_for=TIMEOUT)))
-            handles[-1].join("order")
+            handles[-1].join(group)
+        for handle in handles:  # a process gets no message that is ordered before its join
+            changes = (event for event in handle.events(TIMEOUT) if isinstance(event, cpg.ConfigChange))
+            assert any(len(change.members) == len(handles) for change in changes)
         for number, handle in itertools.product(range(MESSAGES), handles):
             handle.mcast_joined(b"%d" % number)
         heard = [list(itertools.islice(messages(handle), MESSAGES * 3)) for handle in handles]
