@@ -179,6 +179,7 @@ def check_cron_job(cluster: Cluster, done: Path) -> None:
     assert done.read_text() == "done\n"
 
 
+@pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize(("transport", "restart"), [("knet", True), variant("udpu", False)])
 def test_rolling_upgrade_keeps_services_locks_and_durable_state(
