@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from aisexec.config import Effective, Loaded, Machine, check_report, effective, explain, load, this_machine
+from aisexec.config import Effective, Loaded, Machine, check_report, explain, load, this_machine
+from aisexec.config.drbd import pacemaker_handler
+from aisexec.config.explain import protection_report
 from aisexec.config.machine import describe_agent, describe_resource
+from aisexec.config.missing import strictly_effective
+from aisexec.config.unit_order import ordered_after_daemon
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 from aisexec.options import Options
@@ -14,8 +19,8 @@ from aisexec.options import Options
 
 def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitCode:
     """Return the configuration to start with, or an exit status if the daemon must not or cannot start."""
-    loaded, machine, config = read_configuration(options.config, thoroughly=options.test)
     starts = not options.test and not options.explain
+    loaded, machine, config = read_configuration(options.config, thoroughly=options.test, will_fork=starts)
     if starts and loaded.may_pass:
         loaded, machine, config = _wait_for_network(options.config, loaded, machine)
     if options.test or config is None:
@@ -23,7 +28,8 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         if starts:
             _log_refusal(loaded, machine)
         elif config is not None and config.amf.groups:
-            print("To simulate failures with this configuration, run aisexec-rehearse")
+            print(protection_report(loaded, config), end="")
+            print("To simulate failures with this configuration, run aisctl rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
         print(explain(config), end="")
@@ -32,13 +38,25 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
 
 
 def read_configuration(
-    path: str | None, *, thoroughly: bool = False
+    path: str | None,
+    *,
+    thoroughly: bool = False,
+    will_fork: bool = False,
+    replaced: Mapping[str, str | None] | None = None,
+    strict: Sequence[str] = (),
 ) -> tuple[Loaded, Machine, Effective | None]:
-    """Read the configuration and evaluate it for this machine. `thoroughly` adds the slow checks."""
-    loaded, machine = load(path), this_machine(interface_addresses())
+    """Read the configuration and evaluate it for this machine. `thoroughly` adds the slow checks.
+
+    `replaced` is as in `load`, and `strict` lists the files as in `strictly_effective`. `will_fork` leaves
+    the RDMA port to the transport, because a device that is opened before a fork cannot be used after it.
+    """
+    loaded, machine = load(path, replaced=replaced), this_machine(interface_addresses())
+    if will_fork:
+        machine = replace(machine, require_rdma_device=lambda: None, rdma_port=lambda address, index: None)
     if thoroughly:
         machine = replace(machine, describe_agent=describe_agent, describe_resource=describe_resource)
-    return loaded, machine, effective(loaded, machine)
+        machine = replace(machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon)
+    return loaded, machine, strictly_effective(loaded, machine, strict)
 
 
 def _wait_for_network(
@@ -48,7 +66,7 @@ def _wait_for_network(
 
     boot, config = Boot(), None
     while loaded.may_pass and boot.wait(map(str, loaded.errors)):
-        loaded, machine, config = read_configuration(path)
+        loaded, machine, config = read_configuration(path, will_fork=True)
     return loaded, machine, config
 
 

@@ -27,7 +27,10 @@ CODES = {type: struct.Struct(code) for type, code in NUMBER_FORMATS.items()}
 ENTRY_SIZE = 256
 """The approximate memory in bytes that a key uses in addition to its name and value."""
 
-CONFIGURED = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
+CONFIGURED = (
+    "logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.",
+    "amf.", "lck.", "ckpt.", "evt.", "msg.",
+)  # fmt: skip
 """The prefixes of the keys that a reload removes when they are no longer in the file."""
 
 INTEGERS = frozenset(CODES) - {ValueType.FLOAT, ValueType.DOUBLE}

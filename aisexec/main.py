@@ -8,7 +8,7 @@ from __future__ import annotations
 import getopt
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from aisexec.exit_codes import ExitCode
 from aisexec.options import HELP, USAGE, Options
@@ -36,10 +36,22 @@ def main(argv: Sequence[str] | None = None) -> int:
     if options.version:
         print(version_text(sys.argv[0]))
         return ExitCode.OK
+    from aisexec.host.early_signals import take_early_signals
+
+    restore_signals = (lambda: None) if options.test or options.explain else take_early_signals()
+    if options.dev:
+        from aisexec.dev import run_dev
+
+        return run_dev(options, lambda node_options: _check_and_start(node_options, restore_signals))
+    return _check_and_start(options, restore_signals)
+
+
+def _check_and_start(options: Options, restore_signals: Callable[[], object]) -> int:
     from aisexec.checking import configuration_to_start
 
     configuration = configuration_to_start(options)
     if isinstance(configuration, ExitCode):
+        restore_signals()
         return configuration
     from aisexec.start import start
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 USAGE = """\
 usage: aisexec [-h] [-c FILE] [-f] [-t] [--explain] [-p] [-r] [-P NUM]
                [-l PIDFILE] [-v]
+       aisexec --dev [DIRECTORY]
 """
 
 HELP = f"""\
@@ -22,6 +23,8 @@ options:
   -t          check the configuration and exit
   --explain   print the effective timeouts, their origin and their meaning, and
               exit
+  --dev       run a one-node cluster for development, without root or a configuration
+              file; its state is kept in DIRECTORY, or else removed at exit
   -p          do not set real-time scheduling
   -r          set round robin real-time scheduling
   -P NUM      nice value -20..19, max or min; implies -p
@@ -29,6 +32,7 @@ options:
   -v          print the version and exit
 
 Environment:
+  AISEXEC_SOCKET_DIR           serve clients only through sockets in this directory
   COROSYNC_MAIN_CONFIG_FILE    configuration file, unless -c is given
   COROSYNC_TOTEM_AUTHKEY_FILE  key file, unless the configuration sets one
   STATE_DIRECTORY              state directory, unless the configuration sets one
@@ -46,14 +50,20 @@ directory missing; 18 already running; others as in corosync.
 
 
 class Options:
-    """The options of corosync(8), and --explain."""
+    """The options of corosync(8), --explain and --dev."""
 
     def __init__(self, arguments: Sequence[str]) -> None:
         """Parse the arguments, or raise getopt.GetoptError. argparse would lock a megabyte of memory."""
-        found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "explain"])
+        found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "explain", "dev"])
+        given = dict(found)
+        self.dev = "--dev" in given
+        self.dev_directory = rest.pop(0) if self.dev and rest else None
+        if self.dev and (others := sorted(given.keys() - {"--dev", "-f", "-h", "--help"})):
+            raise getopt.GetoptError(f"--dev cannot be combined with {' '.join(others)}")
+        if self.dev_directory == "":
+            raise getopt.GetoptError("the name of the directory for --dev is empty")
         if rest:
             raise getopt.GetoptError(f"unrecognized arguments: {' '.join(rest)}")
-        given = dict(found)
         self.help = "-h" in given or "--help" in given
         self.version = "-v" in given
         self.test = "-t" in given

@@ -20,7 +20,7 @@ from aisexec.diagnostics.refusal import log_refusal
 from aisexec.diagnostics.sampling import Sampler
 from aisexec.exit_codes import ExitCode
 from aisexec.host.daemon import DaemonError, Startup, go_to_background
-from aisexec.host.early_signals import take_early_signals
+from aisexec.host.early_signals import RESTART_SIGNAL, STOP_SIGNALS, defer_stop_signals
 from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.lazy_programs import LazyPrograms
 from aisexec.host.lock import LockError, NodeLock
@@ -43,12 +43,12 @@ from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.programs import Programs
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
+from aisexec_ipc.addresses import socket_directory
 from aisexec_ipc.server.sweep import sweep
 
 
 def start(options: Options, loaded: Loaded, config: Effective) -> int:
     """Run the daemon until it is shut down, and return the exit status."""
-    take_early_signals()
     try:
         scheduling = wanted_scheduling(options, config)
     except ValueError as error:
@@ -92,6 +92,7 @@ def run(
 def _run(
     loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, startup: Startup
 ) -> int:
+    early_stops = defer_stop_signals()
     logger = Logger(config.logging)
 
     def log_main(priority: int, text: str) -> None:
@@ -111,7 +112,7 @@ def _run(
     try:
         with Blackbox(config.logging, logger) as blackbox:
             pid_file.write()
-            return _serve(active, scheduling, startup, logger, log_main, log_totem, blackbox)
+            return _serve(active, scheduling, startup, logger, log_main, log_totem, blackbox, early_stops)
     except (DaemonError, LockError, NetError, StateError) as error:
         log_main(LOG_ERR, error.text)
         log_main(LOG_ERR, f"Corosync Cluster Engine exiting with status {error.exit_code}")
@@ -124,6 +125,9 @@ def _run(
 
 Log = Callable[[int, str], None]
 
+STOP_PROGRESS_INTERVAL = 10.0
+"""The seconds between two reports to systemd that a shutdown is still stopping services."""
+
 
 def _serve(
     active: ActiveConfig,
@@ -133,22 +137,29 @@ def _serve(
     log_main: Log,
     log_totem: Log,
     blackbox: Blackbox,
+    early_stops: set[int],
 ) -> int:
     config = active.config
     state_dir = enter_state_directory(config.system.state_dir)
     lock = NodeLock(state_dir)
     lock.acquire()
-    set_process_name(sys.argv)
+    # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.
+    is_private = socket_directory() is not None
+    if not is_private:
+        set_process_name(sys.argv)
     blackbox.open(state_dir)
     raise_open_files(log_main)
     sweep(log_main)
     ring_id_file = RingIdFile(state_dir, config.network.nodeid)
     has_new_disk = bool(config.quorum.provider) and ring_id_file.mark_new_disk(LEDGER_FILE)
     ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
+    if problem := ring_id_file.problem:
+        log_totem(LOG_WARNING, problem)
     expected_votes_file = ExpectedVotesFile(state_dir)
     tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
     keys = configuration_keys(active.loaded, config)
     options = replace(executive_options(config, tracked_votes), keys=keys)
+    options = replace(options, path=active.path, files=active.loaded.texts)
     network = config.network.knet or config.network
     transport = create_transport(network, log_totem, knet_log=lambda *line: logger.log("KNET", *line))
 
@@ -165,9 +176,14 @@ def _serve(
     files = StoredFiles(not_stored)
     machine = LocalMachine(files=files)
     machine.has_new_disk = has_new_disk
-    programs = LazyPrograms(state_dir, lambda *line: logger.log("AMF", *line))
+
+    def token_timeout() -> float:
+        return driver.map.number("runtime.config.totem.token", 0) / 1000
+
+    programs = LazyPrograms(state_dir, lambda *line: logger.log("AMF", *line), token_timeout)
     machine.programs = cast(Programs, programs)
-    if active.loaded.amf is not None or programs.left_behind:
+    machine.has_earlier_guard = programs.left_behind
+    if active.loaded.amf is not None or machine.has_earlier_guard:
         programs.begin()
     journal = JournalWriter(state_dir)
     machine.read_journal = journal.read
@@ -188,10 +204,13 @@ def _serve(
         poll_journal=journal.poll,
     )
     apply_scheduling(scheduling, log_main)
-    lock_memory(log_main)
+    if not is_private:
+        lock_memory(log_main)
     logger.start_thread()
     blackbox.watch(driver.map, lambda: _log_counters(driver, logger))
     watchers = _watch_signals(driver, logger, blackbox, machine)
+    for number in sorted(early_stops, reverse=True):  # the restart signal goes first
+        os.kill(os.getpid(), number)
     journal.connect(gevent.get_hub().loop, driver.environment, driver.journal_written)
     try:
         driver.start()
@@ -201,7 +220,10 @@ def _serve(
     startup.succeeded()
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
-    driver.finished.wait()
+    # The daemon limits its own wait for the services, so systemd's timeout need only catch a hung daemon.
+    while not driver.finished.wait(STOP_PROGRESS_INTERVAL):
+        if driver.is_leaving:
+            notifier.extend_timeout(3 * STOP_PROGRESS_INTERVAL)
     notifier.stopping("left the ring")
     for watcher in watchers:
         watcher.stop()
@@ -217,10 +239,6 @@ def _serve(
     how = f"with status {driver.exit_code}" if driver.exit_code else "normally"
     log_main(LOG_NOTICE, f"Corosync Cluster Engine exiting {how}")
     return driver.exit_code
-
-
-RESTART_SIGNAL = signal.SIGRTMIN
-"""The signal that shuts the daemon down for an immediate restart, leaving services running."""
 
 
 class SignalWatcher(Protocol):
@@ -239,7 +257,7 @@ def _watch_signals(
 
     loop = gevent.get_hub().loop
     watchers: list[SignalWatcher] = []
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, RESTART_SIGNAL):
+    for number in STOP_SIGNALS:
         # systemd sends SIGTERM right after the restart signal, and a busy machine delivers both at once.
         watchers.append(loop.signal(number, priority=number == RESTART_SIGNAL))
         watchers[-1].start(stop, number)

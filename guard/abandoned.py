@@ -9,6 +9,8 @@ import os
 import sys
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -19,26 +21,38 @@ from aisexec_guard.record import Record
 
 POLL_INTERVAL: Final = 0.02
 """Seconds between checks whether a command has exited."""
-CLEANUP_TIMEOUT: Final = 10.0
-"""Timeout in seconds for a batch of cleanup commands."""
 
 
 def clean_up_abandoned(path: Path) -> None:
     """Release what the record at `path` lists, in the same order as `Guard.stop_all`."""
     record = Record(path)  # holds the record's lock, so a new guard waits for this cleanup
-    _run_cleanups(record, [one for one in record.cleanups if one not in record.last])
+    # A slow stop must not keep a file system writable beyond the lease.
+    until = max(now(), record.lease) if record.mounts else inf
+    running = _run_cleanups(record, [one for one in record.cleanups if one not in record.last], until)
     _release_mounts(record)
-    _run_cleanups(record, record.last)
+    _await_cleanups(record, running, inf)
+    _run_cleanups(record, record.last, inf)
 
 
-def _run_cleanups(record: Record, components: Iterable[str]) -> None:
-    pids = {component: _spawn(*record.cleanups[component]) for component in components}
-    until = now() + CLEANUP_TIMEOUT
-    for component, pid in pids.items():
-        if _has_succeeded(pid, until):
+Running = dict[str, tuple[int, float]]
+"""The process id and deadline of each cleanup command that has not succeeded, by component."""
+
+
+def _run_cleanups(record: Record, components: Iterable[str], until: float) -> Running:
+    running = {
+        one: (_spawn(*record.cleanups[one]), now() + record.cleanup_timeout(one)) for one in components
+    }
+    return _await_cleanups(record, running, until)
+
+
+def _await_cleanups(record: Record, running: Running, until: float) -> Running:
+    """Wait for the commands, but not beyond `until`. Return those that have not succeeded."""
+    for component, (pid, deadline) in running.items():
+        if _has_succeeded(pid, min(deadline, until)):
             del record.cleanups[component]
     record.last = [one for one in record.last if one in record.cleanups]
     record.save()
+    return {component: one for component, one in running.items() if component in record.cleanups}
 
 
 def _release_mounts(record: Record) -> None:
@@ -68,9 +82,10 @@ def _spawn(argv: list[str], env: Mapping[str, str] = os.environ) -> int:
 
 def _has_succeeded(pid: int, until: float) -> bool:
     """Wait for a child process, and return True if it exits with status 0 before the deadline."""
-    while pid and now() < until:
-        ended, status = os.waitpid(pid, os.WNOHANG)
-        if ended:
-            return status == 0
-        time.sleep(POLL_INTERVAL)
+    with suppress(ChildProcessError):  # an earlier call has seen it fail
+        while pid:
+            ended, status = os.waitpid(pid, os.WNOHANG)
+            if ended or now() >= until:
+                return bool(ended) and status == 0
+            time.sleep(POLL_INTERVAL)
     return False

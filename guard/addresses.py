@@ -10,14 +10,14 @@ from __future__ import annotations
 import errno
 import math
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
 from aisexec_guard.loop import Loop, now
 from aisexec_guard.neighbours import Device, Neighbours, find_device
-from aisexec_guard.netlink import Assigned, Netlink
+from aisexec_guard.netlink import Assigned, Link, Netlink
 
 PROBES: Final = 3
 PROBE_INTERVAL: Final = 0.04
@@ -42,7 +42,11 @@ ConflictCallback = Callable[[str, str, bool], object]
 class VirtualIp:
     """A virtual IP that this node holds or is about to add, with its network device."""
 
-    def __init__(self, assigned: Assigned, device: Device) -> None:
+    def __init__(self, assigned: Assigned, device: Device, configured: str) -> None:
+        self.configured = configured
+        """The device's name in amf.conf, or an empty string if the network selects the device."""
+        self.was_cut_off = False
+        """True from a failure of the device until the address has been restored."""
         self.assigned = assigned
         self.device = device
         self.until = 0.0
@@ -79,7 +83,7 @@ class Addresses:
             return
         try:
             assigned = self._choose_device(text, device)
-            held = VirtualIp(assigned, find_device(assigned.device))
+            held = VirtualIp(assigned, find_device(assigned.device), device)
             if not held.device.link_address:  # not Ethernet, so probing is impossible
                 self._take(text, held, answer)
                 return
@@ -116,10 +120,50 @@ class Addresses:
                 with suppress(OSError):  # the device is down; the next renewal tries again
                     self._assign(held)
 
+    def withdraw(self) -> bool:
+        """Take all addresses off their devices until the next `renew`. Return False if one remains."""
+        self.cancel_probes()
+        for held in self._held.values():
+            held.until = 0.0
+            try:
+                self._netlink.withdraw(held.assigned)
+            except OSError as error:
+                if error.errno not in ALREADY_REMOVED:
+                    return False
+        return True
+
     def announce(self) -> None:
         """Announce all held addresses to the neighbours again."""
         for text, held in self._held.items():
             self._announce(text, held, ANNOUNCEMENTS)
+
+    @property
+    def has_any(self) -> bool:
+        """True if this node holds a virtual IP."""
+        return bool(self._held)
+
+    def restore(self, links: Sequence[Link], present: Sequence[Assigned]) -> None:
+        """Add and announce the addresses again whose devices have recovered or have been recreated."""
+        working = {link.number: link for link in links if not link.problem}
+        for text, held in list(self._held.items()):
+            index: int | None = held.assigned.device
+            if index not in working:
+                held.was_cut_off = True
+                named = (link.number for link in working.values() if held.configured in link.names)
+                index = next(named, None) if held.configured else subnet_device(text, present)
+            if held.was_cut_off and index is not None and index in working and now() < self._lease:
+                with suppress(OSError):  # the device has failed again, and another event follows
+                    self._restore(text, held, index)
+
+    def _restore(self, text: str, held: VirtualIp, index: int) -> None:
+        self._cancel_probe(text)
+        if index != held.assigned.device:
+            with suppress(OSError):  # the old device has usually gone
+                self._netlink.withdraw(held.assigned)
+        # The prefix stays. A wider one would make the node's own address, if it is added later, a secondary
+        # address that is removed together with this one.
+        held.assigned, held.device = held.assigned._replace(device=index), find_device(index)
+        self._take(text, held, lambda problem: setattr(held, "was_cut_off", bool(problem)))
 
     # Choosing the device.
 
@@ -131,17 +175,9 @@ class Addresses:
             if each.address == address and each.permanent:
                 name = socket.if_indextoname(each.device)
                 raise ValueError(f"this node already has it on {name}, outside cluster control; remove it")
-        same_subnet = [
-            each
-            for each in present
-            if each.family == family
-            and (each.permanent or each.prefix < 8 * len(address))  # skip virtual IPs that the guard added
-            and _same_network(each.address, address, min(each.prefix, prefix))
-            and (not device or socket.if_indextoname(each.device) == device)
-        ]
-        if same_subnet:
+        on_device = [each for each in present if not device or socket.if_indextoname(each.device) == device]
+        if (index := subnet_device(text, on_device)) is not None:
             # Use a host prefix, so that removing the address takes no route or other address with it.
-            index = max(same_subnet, key=lambda each: each.prefix).device
             return Assigned(family, address, 8 * len(address), index, permanent=False)
         if not device:
             raise ValueError("no network device has an address in this subnet; set one, as in device = eth0")
@@ -187,6 +223,8 @@ class Addresses:
 
     def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
         text, device = probe.text, probe.held.device
+        if self._is_own(owner):
+            return  # Linux answers for an address on every interface, and two may be on one segment
         if is_probe and device.link_address < owner:
             return  # this node wins the tie, and the other host backs off when it sees our probe
         self._finish(probe)
@@ -196,6 +234,13 @@ class Addresses:
             probe.on_failure(why)
         elif not is_probe:
             self._resolve_conflict(text, owner, why)
+
+    def _is_own(self, link_address: bytes) -> bool:
+        with suppress(OSError):
+            return bool(link_address) and any(
+                one.link_address == link_address for one in self._netlink.links()
+            )
+        return False
 
     def _resolve_conflict(self, text: str, owner: bytes, why: str) -> None:
         """Resolve a conflict over an address that two hosts hold: the lower link address keeps it."""
@@ -231,7 +276,7 @@ class Addresses:
 
     def _recheck(self, text: str, held: VirtualIp) -> None:
         """Probe again to verify that no other host has the address."""
-        if self._held.get(text) is held:
+        if self._held.get(text) is held and held.until and text not in self._probes:
             self._start_probe(Probe(text, held, lambda why: None, lambda: None))
 
     def _assign(self, held: VirtualIp) -> None:
@@ -241,7 +286,7 @@ class Addresses:
         self._netlink.assign(held.assigned, seconds)
 
     def _announce(self, text: str, held: VirtualIp, times: tuple[float, ...]) -> None:
-        if self._held.get(text) is not held or not held.device.link_address:
+        if self._held.get(text) is not held or not held.device.link_address or not held.until:
             return
         with suppress(OSError):  # the link is down, so no host could receive it
             self._neighbours.announce(held.device, held.assigned.address)
@@ -263,6 +308,20 @@ def parse_address(text: str) -> tuple[int, bytes, int]:
     if not prefix.isdecimal() or not 0 < int(prefix) <= longest:
         raise ValueError(f"the prefix length after the / must be from 1 to {longest}")
     return family, packed, int(prefix)
+
+
+def subnet_device(text: str, present: Iterable[Assigned]) -> int | None:
+    """Return the index of the device that is on the network of an address, if there is one."""
+    family, address, prefix = parse_address(text)
+    same_subnet = (
+        each
+        for each in present
+        if each.family == family
+        and (each.permanent or each.prefix < 8 * len(address))  # skip virtual IPs that the guard added
+        and _same_network(each.address, address, min(each.prefix, prefix))
+    )
+    best = max(same_subnet, key=lambda each: each.prefix, default=None)
+    return None if best is None else best.device
 
 
 def _same_network(one: bytes, other: bytes, prefix: int) -> bool:

@@ -84,7 +84,7 @@ def _exec_child(
         group.add(os.getpid())
         reset_scheduling()
         _reset_privileges()
-        os.dup2(_input_file(identity.input), 0)
+        os.dup2(input_file(identity.input), 0)
         os.umask(0o022)
         own = apply_identity(identity)
         set_parent_death_signal(guard)  # must follow the change of user, which clears the parent-death signal
@@ -100,7 +100,7 @@ def _exec_child(
         os._exit(127)
 
 
-def _input_file(text: str) -> int:
+def input_file(text: str) -> int:
     """Return the descriptor of an anonymous file that contains `text`."""
     if not text:
         return os.open(os.devnull, os.O_RDONLY)

@@ -64,7 +64,10 @@ class Channel:
                 self._blocked = True
                 self._loop.call_later(SEND_RETRY_DELAY, self._flush)
         except OSError:
-            self.close()
+            # The executive has gone. Its last requests still count, so `_receive` closes at their end.
+            self._send_buffer.clear()
+            with suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RD)
 
     def _receive(self) -> None:
         try:

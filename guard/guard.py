@@ -5,14 +5,20 @@ from __future__ import annotations
 import signal
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
 from aisexec_guard.addresses import Addresses
+from aisexec_guard.cleanups import Cleanups
+from aisexec_guard.drop_ins import DropIns
+from aisexec_guard.freezer import Freezer
 from aisexec_guard.groups import Groups
 from aisexec_guard.identity import AS_GUARD, Identity
+from aisexec_guard.inherited import InheritedCommands
 from aisexec_guard.inventory import Inventory
-from aisexec_guard.jobs import Job
+from aisexec_guard.jobs import Completed, Job
+from aisexec_guard.links import Links
 from aisexec_guard.loop import Loop, Timer, now
 from aisexec_guard.mounts import Mounts
 from aisexec_guard.protocol import (
@@ -21,6 +27,7 @@ from aisexec_guard.protocol import (
     AddAddress,
     Addressed,
     Alive,
+    AllowPause,
     Announce,
     Clean,
     Ended,
@@ -38,10 +45,12 @@ from aisexec_guard.protocol import (
     Start,
     Started,
     Stop,
+    StopFailed,
     Stopped,
     Unmount,
     Unwatch,
     Watch,
+    WatchLink,
     WatchUnit,
 )
 from aisexec_guard.reaper import Reaper
@@ -59,11 +68,23 @@ REQUESTS_MAX: Final = 65536
 """The guard stops everything if more than this many requests are queued."""
 TIME_SLICE: Final = 0.02
 """Seconds that the guard spends on queued requests before it reads from the executive again."""
-CLEANUP_TIMEOUT: Final = 10.0
-"""Timeout in seconds for a component's cleanup when the guard stops it on its own initiative."""
+STOP_RETRY_DELAY: Final = 5.0
+"""Seconds between attempts to stop everything."""
+ALIVE_INTERVAL: Final = 2.0
+"""Seconds between the signs of life that the guard sends while it stops everything."""
 
-Completed = Callable[[int, bool, str], object]
-"""A callback for a finished command: exit status, whether it timed out, and its output or start error."""
+
+@dataclass(slots=True)
+class _Stopping:
+    """The stop of everything that is in progress. A later `stop_all` joins it, so that there is one Clean."""
+
+    reason: str
+    which: Callable[[Owned], bool]
+    done: list[Callable[[], object]] = field(default_factory=list)
+    attempts: int = 0
+    """The number of attempts that are running."""
+    problem: str = ""
+    retry: Timer | None = None
 
 
 class Guard:
@@ -83,10 +104,14 @@ class Guard:
         self._holders: dict[str, AddAddress] = {}
         """The latest AddAddress request for each address, which identifies its component."""
         self._inventory = Inventory()
+        self._inherited = InheritedCommands(self._resume_requests)
         self._survives_executive = False
         """True if the lease lets kept components run on while no executive is connected."""
-        self._stops_in_progress = 0
-        """The number of `stop_all` calls that have not completed yet."""
+        self._stopping: _Stopping | None = None
+        self._has_executive = True
+        self._cleanups = Cleanups(
+            loop, self._reaper, record, self._save, self._execute_cleanup, self._report_problem
+        )
         self._record = record
         self._send = send
         self._queue: deque[Request] = deque()
@@ -95,19 +120,28 @@ class Guard:
         self._lease = float("-inf")
         self._expiry: Timer | None = None
         self._clean_acknowledged = True
-        """False from `stop_all` until Heard arrives. Meanwhile only Lease and Heard are handled."""
+        """False from `stop_all` until Heard arrives. Meanwhile requests are dropped, but see `handle`."""
         self._watches = watches = Watches(loop, send)
+        self._links = Links(loop, self._addresses, send)
         systemd = Systemd(loop)
         self._unit_jobs = UnitJobs(loop, systemd)
         self._unit_watches = UnitWatches(systemd, send)
         self._mounts = Mounts(loop, record, self._save, self._run_tool, lambda text: send(Notice(text)))
-        self._immediate: dict[type, Callable[[Any], object]] = {Lease: self._renew, Heard: self._on_heard}
+        self._freezer = Freezer(loop)
+        self._drop_ins = DropIns(loop, self._run_tool, lambda text: send(Notice(text)), self._work_soon)
+        self._is_record_saved = True
+        self._immediate: dict[type, Callable[[Any], object]] = {
+            Lease: self._renew,
+            AllowPause: self._allow_pause,
+            Heard: self._on_heard,
+        }
         self._handlers: dict[type, Callable[[Any], object]] = {
             Run: self._run,
             Start: self._start,
             Stop: self._stop,
             Watch: watches.add,
             WatchUnit: self._unit_watches.add,
+            WatchLink: self._links.add,
             Unwatch: self._unwatch,
             AddAddress: self._add_address,
             RemoveAddress: self._remove_address,
@@ -123,9 +157,14 @@ class Guard:
             handler(request)
         elif self._clean_acknowledged and len(self._queue) >= REQUESTS_MAX:
             self.stop_all(f"more than {REQUESTS_MAX} requests were queued for the guard")
-        elif self._clean_acknowledged:
+        elif self._clean_acknowledged or self._may_run_while_stopping(request):
             self._queue.append(request)
             self._work_soon()
+
+    def _may_run_while_stopping(self, request: Request) -> bool:
+        """Return True for a command that starts nothing, such as a fence agent. A stop can take minutes."""
+        is_harmless = isinstance(request, Run) and not (request.leased or request.keeps or request.ending)
+        return is_harmless and self._stopping is not None and len(self._queue) < REQUESTS_MAX
 
     def _work_soon(self) -> None:
         if self._queue and not self._working:
@@ -137,16 +176,23 @@ class Guard:
         self._working = False
         until = now() + TIME_SLICE
         while self._queue and now() < until:
-            request = self._queue.popleft()
-            if self._lease <= now() and needs_lease(request):
-                self._expire_lease()
+            if self._freezer.is_frozen:  # a check would fail, and a stop would wake the processes
+                return
+            if self._lease <= now() and needs_lease(self._queue[0]):
+                self._freeze_or_expire()
+            elif self._drop_ins.prepare(self._queue):
+                self._execute(self._queue.popleft())
             else:
-                self._execute(request)
+                return
         self._work_soon()
 
     def _execute(self, request: Request) -> None:
         self._inventory.on_request(request)
         self._handlers[type(request)](request)
+
+    def _resume_requests(self, requests: list[Run]) -> None:
+        self._queue.extendleft(reversed(requests))
+        self._work_soon()
 
     def reap(self) -> None:
         """Collect the children that have exited, including adopted orphans."""
@@ -172,7 +218,7 @@ class Guard:
 
     def _spawn_component(self, request: Run | Start) -> Job:
         """Record a request's cleanup command and start its process. Raises OSError."""
-        self._record_cleanup(request)
+        self._cleanups.record(request)
         # A component's name ends in that of its application. The output of a Run goes in the reply instead.
         service = request.component.rpartition("=")[2]
         log = SystemLog(service) if isinstance(request, Start) else None
@@ -181,20 +227,14 @@ class Guard:
             identity = identity._replace(input=request.input)
         return self._spawn(request.component, request.argv, request.env, log, identity)
 
-    def _record_cleanup(self, request: Run | Start) -> None:
-        ending = request.ending, request.env
-        if request.ending and self._record.cleanups.get(request.component) != ending:
-            self._record.cleanups[request.component] = ending
-            if isinstance(request, Run) and request.last:
-                self._record.last.append(request.component)
-            self._save()
-
     def _run(self, request: Run) -> None:
         def answer(status: int, timed_out: bool, output: str) -> None:
             self._send(Ran(request.number, status, timed_out, output[:TEXT_MAX]))
 
+        if self._inherited.holds_back(request):
+            return
         if self._unit_jobs.begin(request, answer, lambda: self._run_command(request)):
-            self._record_cleanup(request)
+            self._cleanups.record(request)
         else:
             self._run_command(request)
 
@@ -209,14 +249,23 @@ class Guard:
             self._send(Ran(request.number, status, timed_out, output))
             if status != 0 or not request.keeps:
                 job.kill()
+            self._inherited.on_ended(job)
 
+        job.changes_component = request.keeps and request.leased
+        if job.changes_component:
+            self._inherited.on_started(job)
         job.leased = request.leased
         self._await(job, request.timeout, completed)
 
     def _await(self, job: Job, timeout: float, completed: Completed) -> None:
         """Call `completed` when a command exits, or when it times out and is killed."""
 
+        began_at = now()
+
         def on_timeout() -> None:
+            if job.component and job.leased and (self._freezer.is_frozen or self._loop.resumed_at > began_at):
+                self._await(job, timeout, completed)  # the command has not had its time
+                return
             job.on_exit = lambda: None
             completed(-signal.SIGKILL, True, job.output.text())
             job.kill()
@@ -273,15 +322,17 @@ class Guard:
                 held.released(component)
             self._send(Stopped(request.number, (problem or ip_error)[:TEXT_MAX]))
 
-        self._run_cleanup(component, request.timeout, stop_processes)
+        self._cleanups.run(component, request.timeout, stop_processes)
 
     def _unwatch(self, request: Unwatch) -> None:
         self._watches.remove(request)
         self._unit_watches.remove(request)
+        self._links.remove(request)
 
     def _stop_watching(self) -> None:
         self._watches.clear()
         self._unit_watches.clear()
+        self._links.clear()
 
     def _mute(self, which: Callable[[Owned], bool]) -> list[Job]:
         """Suppress further reports about the selected jobs and systemd operations, and return the jobs."""
@@ -289,31 +340,14 @@ class Guard:
         jobs = [job for job in self._reaper.jobs if which(job)]
         for job in jobs:
             job.mute()
+            self._inherited.on_ended(job)
         return jobs
 
-    def _run_cleanup(self, component: str, timeout: float, done: Callable[[str], object]) -> None:
-        """Run the component's cleanup command, if any, and call `done` with an error text or ""."""
-        if component not in self._record.cleanups:
-            done("")
-            return
-        argv, env = self._record.cleanups[component]
+    def _execute_cleanup(self, argv: list[str], env: dict[str, str], timeout: float, done: Completed) -> None:
+        self._await(self._spawn("", argv, env), timeout, done)
 
-        def completed(status: int, timed_out: bool, output: str) -> None:
-            if status == 0:
-                self._record.cleanups.pop(component, None)
-                self._record.last = [one for one in self._record.last if one != component]
-                self._save()
-                done("")
-            else:
-                how = "timed out" if timed_out else f"failed with status {status}"
-                done(f"{' '.join(argv)} {how}: {output}")
-
-        try:
-            job = self._spawn("", argv, env)
-        except OSError as error:
-            done(f"{' '.join(argv)}: {error.strerror}")
-        else:
-            self._await(job, timeout, completed)
+    def _report_problem(self, component: str, problem: str) -> None:
+        self._send(Notice(f"{component}: {problem[:TEXT_MAX]}"))
 
     # Virtual IPs.
 
@@ -380,32 +414,40 @@ class Guard:
         try:
             self._record.save()
         except OSError as error:
-            self._send(Notice(f"Cannot write the guard's record, needed to clean up after a crash: {error}"))
+            if self._is_record_saved:  # each renewal tries again
+                text = f"Cannot write the guard's record, needed to clean up after a crash: {error}"
+                self._send(Notice(text))
+            self._is_record_saved = False
+        else:
+            self._is_record_saved = True
 
     # Restarts of the executive.
 
     @property
     def is_busy(self) -> bool:
         """True while components are kept running or being stopped, so the guard must not exit."""
-        return self._stops_in_progress > 0 or bool(self._inventory.kept)
+        return self._stopping is not None or bool(self._inventory.kept)
 
     def on_executive_disconnected(self) -> None:
         """Stop everything except the kept components, which may run until the lease expires."""
+        self._has_executive, self._freezer.allowed = False, AllowPause(0.0)
         may_continue = self._survives_executive and self._clean_acknowledged and now() < self._lease
         pending, self._queue = self._queue, deque()
+        self._inherited.on_executive_disconnected()
         for request in pending if may_continue else ():
-            if not isinstance(request, Run | Watch | WatchUnit) and not needs_lease(request):
+            if not isinstance(request, Run | Watch | WatchUnit | WatchLink) and not needs_lease(request):
                 self._execute(request)
         if not may_continue or not self._inventory.kept:
             self.stop_all("the daemon has exited")
             return
         self._stop_watching()
         for component in self._inventory.all(self._with_processes()) - self._inventory.kept:
-            self._stop(Stop(0, component, CLEANUP_TIMEOUT))
+            self._stop(Stop(0, component, self._record.cleanup_timeout(component)))
 
     def on_executive_connected(self) -> None:
         """Send the inventory to a new executive. During `stop_all` it gets Clean afterwards instead."""
-        for report in self._inventory.report(self._with_processes()) if not self._stops_in_progress else ():
+        self._has_executive = True
+        for report in self._inventory.report(self._with_processes()) if self._stopping is None else ():
             self._send(report)
 
     def _with_processes(self) -> set[str]:
@@ -414,23 +456,52 @@ class Guard:
     # The lease, and stopping everything.
 
     def _renew(self, request: Lease) -> None:
+        self._send(Alive())
+        if self._freezer.is_frozen and request.until <= now():
+            return
         self._lease, self._survives_executive = request.until, request.outlives
         self._addresses.renew(request.until)
         self._mounts.renew(request.until)
         if self._expiry is not None:
             self._expiry.cancel()
         self._expiry = self._loop.call_at(request.until, self._on_lease_timer)
-        self._send(Alive())
+        if self._freezer.is_frozen:
+            self._freezer.thaw()
+            self._addresses.announce()
+            self._work_soon()
+
+    def _allow_pause(self, request: AllowPause) -> None:
+        self._freezer.allowed = request
+        if self._freezer.is_frozen and not self._may_freeze():
+            self._expire_lease()
+
+    def _may_freeze(self) -> bool:
+        return self._freezer.may_freeze(holds_more=bool(self._record.cleanups or self._record.mounts))
+
+    def _freeze_or_expire(self) -> None:
+        if self._freezer.is_frozen:
+            return
+        if not (self._may_freeze() and self._addresses.withdraw()):
+            self._expire_lease()
+            return
+        self._reaper.adopt_orphans()
+        self._freezer.freeze([*self._leased_jobs(), self._reaper.strays], self._expire_lease)
+        self._mounts.renew(self._freezer.deadline)
+
+    def _leased_jobs(self) -> list[Job]:
+        """Return the jobs that end with the lease. The guard's own tools, such as systemctl, need none."""
+        return [job for job in self._reaper.jobs if job.component and job.leased]
 
     def _on_lease_timer(self) -> None:
-        leased = any(job.leased for job in self._reaper.jobs)
-        if self._clean_acknowledged and (leased or self._inventory.kept or not self._record.is_empty):
-            self._expire_lease()
+        holds_any = self._leased_jobs() or self._inventory.kept or not self._record.is_empty
+        if self._clean_acknowledged and holds_any:
+            self._freeze_or_expire()
 
     def _expire_lease(self) -> None:
         unleased = [request for request in self._queue if isinstance(request, Run) and not request.leased]
         self.stop_all("the lease expired", lambda job: job.leased)
         self._queue.extend(unleased)
+        self._work_soon()
 
     def _on_heard(self, request: Heard) -> None:
         self._clean_acknowledged = True
@@ -439,56 +510,94 @@ class Guard:
         self,
         reason: str,
         which: Callable[[Owned], bool] = lambda job: True,
-        done: Callable[[], object] = lambda: None,
+        done: Callable[[], object] | None = None,
     ) -> None:
         """Stop all components at once, then send Clean with the reason.
 
         Addresses go first, so that clients cannot reach a dying service. Processes are killed and cleanup
         commands run next, then file systems are unmounted. Cleanup commands marked `last` run at the end.
+
+        After a failure the guard sends StopFailed instead, and tries again. It gives up only if it is about
+        to exit, because `done` is given or no executive is connected. The record then tells the next guard.
         """
         self._clean_acknowledged = False
-        self._stops_in_progress += 1
+        if self._freezer.is_frozen:
+            self._freezer.forget()
+            self._mounts.renew(self._lease)
         self._queue.clear()
+        self._inherited.clear()
         self._stop_watching()
         self._addresses.cancel_probes()
-        for address in list(self._record.addresses):
-            self._release_address(address)
+        if self._stopping is None:
+            self._stopping = _Stopping(reason, which)
+            self._loop.call_later(ALIVE_INTERVAL, self._send_alive)
+        stopping = self._stopping
+        stopping.reason, stopping.which = reason, which
+        if done is not None:
+            stopping.done.append(done)
+        self._attempt(stopping)
 
-        def clean() -> None:
-            self._stops_in_progress -= 1
-            self._inventory.clear()
-            self._send(Clean(reason))
+    def _attempt(self, stopping: _Stopping) -> None:
+        if stopping.retry is not None:
+            stopping.retry.cancel()
+        stopping.retry = None
+        stopping.attempts += 1
+        self._try_to_stop_all(stopping.which, partial(self._on_attempt, stopping))
+
+    def _on_attempt(self, stopping: _Stopping, problem: str) -> None:
+        stopping.attempts -= 1
+        stopping.problem = problem or stopping.problem
+        if stopping.attempts:
+            return
+        problem, stopping.problem = stopping.problem, ""
+        self._send(StopFailed(problem[:TEXT_MAX]) if problem else Clean(stopping.reason))
+        if problem and not stopping.done and self._has_executive:
+            stopping.retry = self._loop.call_later(STOP_RETRY_DELAY, partial(self._retry, stopping))
+        else:
+            self._finish(stopping)
+
+    def _retry(self, stopping: _Stopping) -> None:
+        stopping.retry = None
+        if self._has_executive:
+            self._attempt(stopping)
+        else:
+            self._finish(stopping)
+
+    def _finish(self, stopping: _Stopping) -> None:
+        self._stopping = None
+        self._inventory.clear()
+        self._drop_ins.reset()  # not earlier: systemd stops nothing while it reloads
+        for done in stopping.done:
             done()
+
+    def _send_alive(self) -> None:
+        if self._stopping is not None:
+            self._send(Alive())
+            self._loop.call_later(ALIVE_INTERVAL, self._send_alive)
+
+    def _try_to_stop_all(self, which: Callable[[Owned], bool], done: Callable[[str], object]) -> None:
+        """Make one attempt to stop everything, and call `done` with an error text or ""."""
+        problems = [self._release_address(address) for address in list(self._record.addresses)]
+
+        def killed(problem: str) -> None:
+            problems.append(problem)
+            if problem:
+                self._report_problem("Guard", problem)
+            ended()
+
+        def finished() -> None:
+            problems.extend(f"{one} cannot be stopped" for one in self._record.cleanups)
+            done("; ".join(filter(None, problems)))
 
         def unmounted() -> None:
             # Run the commands marked `last`, and retry those that failed while their resource was in use.
-            self._run_cleanups(list(self._record.cleanups), clean)("")
+            self._cleanups.run_all(list(self._record.cleanups), finished)()
 
         components = [one for one in self._record.cleanups if one not in self._record.last]
-        ended = self._run_cleanups(components, lambda: self._mounts.unmount_all(unmounted))
+        ended = self._cleanups.run_all(components, lambda: self._mounts.unmount_all(unmounted))
         # Spare the cleanup commands that were just started: they have no component.
         jobs = self._mute(lambda job: job.component != "" and which(job))
-        Termination(self._loop, jobs, 0, partial(self._kill_strays, ended))
-
-    def _run_cleanups(
-        self, components: Sequence[str], done: Callable[[], object]
-    ) -> Callable[[str], object]:
-        """Run the components' cleanup commands in parallel.
-
-        `done` is called once they have all finished and the returned callback has been called too.
-        """
-        left = [*components, ""]
-
-        def ended(component: str, problem: str) -> None:
-            if problem:
-                self._send(Notice(f"{component or 'Guard'}: {problem[:TEXT_MAX]}"))
-            left.remove(component)
-            if not left:
-                done()
-
-        for component in list(components):
-            self._run_cleanup(component, CLEANUP_TIMEOUT, partial(ended, component))
-        return partial(ended, "")
+        Termination(self._loop, jobs, 0, partial(self._kill_strays, killed))
 
     def _kill_strays(self, done: Callable[[str], object], problem: str) -> None:
         """Kill the orphans that belong to no known job, including those orphaned by the kills just made."""

@@ -13,6 +13,9 @@ from aisexec_guard.output import Output
 from aisexec_guard.system_log import SystemLog
 from aisexec_guard.trees import Tree
 
+Completed = Callable[[int, bool, str], object]
+"""A callback for a finished command: exit status, whether it timed out, and its output or start error."""
+
 
 class Job(Tree):
     """A started program and all its descendants, tracked until the last of them has exited."""
@@ -32,6 +35,8 @@ class Job(Tree):
         self.number = group.number
         self.component = component
         self.leased = True
+        self.changes_component = False
+        """True for a command that starts or promotes something, as opposed to a check or a service."""
         self.status: int | None = None
         """The main process's exit status, or the negated number of the fatal signal; None while it runs."""
         self.error = ""

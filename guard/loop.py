@@ -10,6 +10,10 @@ from typing import Final
 
 LONGEST_SLEEP: Final = 0.25
 """The longest epoll timeout in seconds. epoll's clock stops during system suspend, but timers must not."""
+PAUSE_MIN: Final = 1.0
+"""A gap of this many seconds between two iterations, while timers are set, counts as a pause."""
+SUSPEND_MIN: Final = 0.1
+"""The seconds by which CLOCK_BOOTTIME must outrun CLOCK_MONOTONIC to show a system suspend."""
 READERS_MAX: Final = 64
 """The most descriptors served in one iteration before the timers run."""
 
@@ -40,6 +44,22 @@ class Loop:
         self._epoll = select.epoll()
         self._readers: dict[int, Callable[[], object]] = {}
         self._timers: list[Timer] = []
+        self._seen = now(), time.monotonic()
+        self._resumed_at = float("-inf")
+
+    @property
+    def resumed_at(self) -> float:
+        """The end of the latest pause. A system suspend is none, because the executive's clock hides it."""
+        self._look_for_pause()
+        return self._resumed_at
+
+    def _look_for_pause(self) -> None:
+        before, self._seen = self._seen, (now(), time.monotonic())
+        elapsed, awake = (new - old for new, old in zip(self._seen, before, strict=True))
+        if elapsed - awake > SUSPEND_MIN:
+            self._resumed_at = float("-inf")
+        elif awake > PAUSE_MIN:
+            self._resumed_at = self._seen[0]
 
     def watch(self, fd: int, callback: Callable[[], object], events: int = select.EPOLLIN) -> None:
         """Call `callback` whenever `fd` is ready. A second call for the same `fd` replaces the first."""
@@ -65,6 +85,7 @@ class Loop:
         for fd, _ in self._epoll.poll(self._poll_timeout(), READERS_MAX):
             if (reader := self._readers.get(fd)) is not None:
                 reader()
+        self._look_for_pause()
         self._run_timers()
 
     def _poll_timeout(self) -> float | None:

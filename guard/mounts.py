@@ -114,7 +114,9 @@ class Mounts:
 
     def unmount(self, request: Unmount, answer: ReplyCallback) -> None:
         """Unmount a file system if the guard mounted it. Other mounts are left alone."""
-        directory = os.path.realpath(request.directory)
+        directory = os.path.normpath(request.directory)
+        if self._point(directory) is None:  # resolving a mount point blocks while GFS2 waits for a fence
+            directory = os.path.realpath(request.directory)
         late = f"flushing and unmounting {directory} timed out"
         answer, timer = self._with_timeout(answer, request.timeout, late)
 

@@ -1,4 +1,4 @@
-"""List, add and remove IP addresses through rtnetlink(7)."""
+"""List network devices, and list, add and remove IP addresses, through rtnetlink(7)."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+RTM_NEWLINK: Final = 16
+RTM_GETLINK: Final = 18
 RTM_NEWADDR: Final = 20
 RTM_DELADDR: Final = 21
 RTM_GETADDR: Final = 22
@@ -24,12 +26,25 @@ IFA_CACHEINFO: Final = 6
 IFA_FLAGS: Final = 8
 IFA_F_NODAD: Final = 0x02
 IFA_F_PERMANENT: Final = 0x80
-"""Constants from linux/netlink.h, linux/rtnetlink.h and linux/if_addr.h."""
+IFLA_ADDRESS: Final = 1
+IFLA_IFNAME: Final = 3
+IFLA_PROP_LIST: Final = 52
+IFLA_ALT_IFNAME: Final = 53
+NLA_TYPE_MASK: Final = 0x3FFF
+IFF_UP: Final = 0x1
+IFF_LOWER_UP: Final = 0x10000
+IFF_DORMANT: Final = 0x20000
+RTMGRP_LINK: Final = 0x1
+RTMGRP_IPV4_IFADDR: Final = 0x10
+RTMGRP_IPV6_IFADDR: Final = 0x100
+"""Constants from linux/netlink.h, linux/rtnetlink.h, linux/if_addr.h, linux/if_link.h and linux/if.h."""
 
 _HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port."""
 _ADDRESS = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, length of the prefix, flags, scope, index of the device."""
+_LINK = struct.Struct("=BxHiII")
+"""struct ifinfomsg: family, hardware type, index, flags, mask of changes."""
 _ATTRIBUTE = struct.Struct("=HH")
 """struct rtattr: length, type."""
 _LIFETIMES = struct.Struct("=4I")
@@ -49,6 +64,32 @@ class Assigned(NamedTuple):
     permanent: bool
 
 
+class Link(NamedTuple):
+    """A network device."""
+
+    number: int
+    """The interface index."""
+    names: tuple[str, ...]
+    """The device's name, followed by its alternative names."""
+    flags: int
+    link_address: bytes
+
+    @property
+    def problem(self) -> str:
+        """The reason why the device cannot carry traffic, or an empty string."""
+        if not self.flags & IFF_UP:
+            return f"{self.names[0]} is down"
+        has_carrier = self.flags & (IFF_LOWER_UP | IFF_DORMANT) == IFF_LOWER_UP
+        return "" if has_carrier else f"{self.names[0]} has no carrier"
+
+
+def open_events() -> socket.socket:
+    """Return a non-blocking socket that receives a message whenever a device or an address changes."""
+    events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK, 0)
+    events.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
+    return events
+
+
 class Netlink:
     """An rtnetlink socket for synchronous requests."""
 
@@ -65,6 +106,11 @@ class Netlink:
             for kind, body in self._request(RTM_GETADDR, NLM_F_DUMP, payload)
             if kind == RTM_NEWADDR
         ]
+
+    def links(self) -> list[Link]:
+        """Return all network devices. Raises OSError."""
+        answers = self._request(RTM_GETLINK, NLM_F_DUMP, _LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
+        return [_parse_link(body) for kind, body in answers if kind == RTM_NEWLINK]
 
     def assign(self, address: Assigned, seconds: int) -> None:
         """Add an address with a lifetime of `seconds`, or update its lifetime. Raises OSError."""
@@ -119,14 +165,26 @@ def _pack_address(address: Assigned) -> bytes:
     return head + _attribute(IFA_LOCAL, address.address) + _attribute(IFA_ADDRESS, address.address)
 
 
+def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+    while len(data) >= _ATTRIBUTE.size:
+        length, kind = _ATTRIBUTE.unpack_from(data)
+        yield kind & NLA_TYPE_MASK, data[_ATTRIBUTE.size : length]
+        data = data[_aligned(length) :]
+
+
+def _parse_link(body: bytes) -> Link:
+    _, _, index, flags, _ = _LINK.unpack_from(body)
+    attributes = dict(_attributes(body[_LINK.size :]))
+    others = (
+        name for kind, name in _attributes(attributes.get(IFLA_PROP_LIST, b"")) if kind == IFLA_ALT_IFNAME
+    )
+    names = tuple(os.fsdecode(name.rstrip(b"\0")) for name in (attributes.get(IFLA_IFNAME, b""), *others))
+    return Link(index, names, flags, attributes.get(IFLA_ADDRESS, b""))
+
+
 def _parse_address(body: bytes) -> Assigned:
     family, prefix, flags, _, device = _ADDRESS.unpack_from(body)
-    attributes: dict[int, bytes] = {}
-    rest = body[_ADDRESS.size :]
-    while len(rest) >= _ATTRIBUTE.size:
-        length, kind = _ATTRIBUTE.unpack_from(rest)
-        attributes[kind] = rest[_ATTRIBUTE.size : length]
-        rest = rest[_aligned(length) :]
+    attributes = dict(_attributes(body[_ADDRESS.size :]))
     # On point-to-point links IFA_ADDRESS is the peer's address.
     address = attributes.get(IFA_LOCAL) or attributes.get(IFA_ADDRESS, b"")
     return Assigned(family, address, prefix, device, bool(flags & IFA_F_PERMANENT))

@@ -21,6 +21,8 @@ SOCKET_SUFFIX: Final = ".socket"
 """Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
 NOT_UNDERSTOOD: Final = "does not understand the executive"
 """Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
+DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
+"""The variable that tells an OCF agent how many milliseconds its action may take."""
 VERSION: Final = 1
 """The protocol version. Increase it when a new executive cannot work with an older guard: the executive then
 starts its own guard, and the older one stops everything.
@@ -101,8 +103,17 @@ class WatchUnit(NamedTuple):
     unit: str
 
 
+class WatchLink(NamedTuple):
+    """Watch a network device. It is assumed to work, and Watched is sent whenever its state changes."""
+
+    number: int
+    address: str
+    device: str
+    """The network device. Empty means the device that AddAddress would choose for `address`."""
+
+
 class Unwatch(NamedTuple):
-    """Cancel the Watch or WatchUnit request with this number. There is no reply."""
+    """Cancel the Watch, WatchUnit or WatchLink request with this number. There is no reply."""
 
     number: int
 
@@ -169,18 +180,50 @@ class Lease(NamedTuple):
     """If True, kept components run on until the lease expires when the executive exits."""
 
 
+class AllowPause(NamedTuple):
+    """For this many seconds after a pause of the machine, an expired lease freezes components.
+
+    A renewal thaws them. With 0, the guard stops what is frozen. There is no reply.
+    """
+
+    seconds: float
+    is_fenced: bool = False
+    """If True, no node takes over without fencing this one, so what cannot be frozen may stay too."""
+
+
 class Heard(NamedTuple):
     """Acknowledge Clean. The guard has dropped earlier unanswered requests and will not reply to them."""
 
 
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, Heard,
+    Lease, AllowPause, Heard, WatchLink,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
-    | Unmount | Announce | Keep | Lease | Heard
+    | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink
 )  # fmt: skip
+
+
+NOTIFIER: Final = "aisexec-notifier"
+"""Stands for the program in notifier.py in a command. The executive replaces it before it sends Run."""
+
+
+class Notification(NamedTuple):
+    """The standard input of the notifier, as a JSON object: a command to run, or else a webhook to call."""
+
+    argv: list[str]
+    env: dict[str, str]
+    user: str
+    timeout: float
+    body: str = ""
+    """The body of the request, or the command's standard input."""
+    url: str = ""
+    headers: dict[str, str] = {}  # noqa: RUF012
+    time: int = 0
+    """The time of the event, in nanoseconds since 1970."""
+    timestamp_format: str = ""
+    """The format in which the command gets `time` as CRM_alert_timestamp. Empty omits the variable."""
 
 
 # Reports from the guard.
@@ -214,7 +257,10 @@ class Ended(NamedTuple):
 
 
 class Watched(NamedTuple):
-    """The reply to WatchUnit: whether the guard can watch the unit. It is resent on every change."""
+    """The reply to WatchUnit: whether the guard can watch the unit. It is resent on every change.
+
+    For WatchLink, `problem` is the reason why the device cannot carry traffic, or empty.
+    """
 
     number: int
     problem: str
@@ -251,6 +297,12 @@ class Clean(NamedTuple):
     reason: str
 
 
+class StopFailed(NamedTuple):
+    """The guard has failed to stop everything. It keeps trying, and sends Clean only after a success."""
+
+    problem: str
+
+
 class Held(NamedTuple):
     """Tells a reconnected executive that the guard may still hold resources of this component."""
 
@@ -269,7 +321,7 @@ class AllHeld(NamedTuple):
 
 
 class Alive(NamedTuple):
-    """The reply to Lease."""
+    """The reply to Lease. The guard also sends it regularly while it stops everything."""
 
 
 class Notice(NamedTuple):
@@ -279,8 +331,10 @@ class Notice(NamedTuple):
 
 
 Report = (
-    Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | Held | AllHeld | Alive | Notice
-)
+    Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Held | AllHeld
+    | Alive | Notice
+)  # fmt: skip
 REPORTS: Final = (
-    Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, Held, AllHeld, Alive, Notice,
+    Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, StopFailed, Held, AllHeld, Alive,
+    Notice,
 )  # fmt: skip

@@ -10,9 +10,14 @@ import json
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
+
+from aisexec_guard.protocol import DECLARED_TIMEOUT
 
 T = TypeVar("T")
+
+CLEANUP_TIMEOUT: Final = 10.0
+"""Timeout in seconds for a cleanup command that declares none, if the guard runs it on its own initiative."""
 
 
 class MountPoint(NamedTuple):
@@ -69,6 +74,14 @@ class Record:
         with os.fdopen(fd, "w") as file:
             json.dump(members, file)
         new.replace(self._path)
+
+    def cleanup_timeout(self, component: str) -> float:
+        """Return the seconds that a component's cleanup command may take.
+
+        An agent plans with the time that it is told: VirtualDomain destroys a guest just before it is over.
+        """
+        declared = self.cleanups[component][1].get(DECLARED_TIMEOUT, "") if component in self.cleanups else ""
+        return int(declared) / 1000 if declared.isdecimal() and int(declared) else CLEANUP_TIMEOUT
 
     @property
     def has_waiter(self) -> bool:

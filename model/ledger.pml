@@ -7,16 +7,21 @@
  * Choose one topology:   -DTHREE  -DDEVICE  -DFOREIGN  -DTWO_NODE
  * Choose one subject:    -DHOLDER  -DDURABLE  -DADMIN
  * Options:               -DFENCING (a fence is required, and whole machines may pause)
+ *                        -DSELF_FENCING (stops hang, so only a fence or an armed watchdog ends a holder)
+ *                        -DLINGERING (a node counts the device's vote for a tick after it has moved)
  *                        -DPRIVILEGE=LONG (a node changes its timeouts) or -DPRIVILEGE=UNLEASED (maintenance)
  *                        -DFAULTS=n (the number of crashes, restarts and lost disks; default: unbounded)
  *                        -DWITHOUT=RULE (remove that rule, as in -DWITHOUT=COVER)
  *
  * Assumptions:
  *  - Totem delivers a safe message to all members of the ring, or nobody acts on it.
- *  - Except with two_node, two partitions never have quorum at the same time.
+ *  - Except with two_node or a lingering vote, two partitions never begin to act at the same time.
+ *    model/succession.pml checks that for last_man_standing.
  *  - A fence device, or an operator who confirms that a node is off, tells the truth.
  *  - At most one node is without its ledger at a time.
- *  - A node notices a break in the quorum device's votes before another partition has used the vote.
+ *  - A node notices a break in the quorum device's votes before its next term.
+ *  - A lease includes the time that a node needs to stop, or to be reset by its watchdog.
+ *  - A daemon without self-fencing does not feed a watchdog that a crashed daemon has left running.
  *  - Clocks run at the same rate. Only the order of admin commands relies on the time of day.
  */
 
@@ -35,6 +40,10 @@
 #define NEW_DISK  8  /* If the quorum depends on an empty disk, absent nodes count as unleased. */
 #define PERSIST   9  /* A command is acknowledged only when it is on disk. */
 #define OWN       10 /* Members pass on what they hold only if no blind term has left that in doubt. */
+#define WATCHDOG  11 /* A watchdog replaces a fence only if no blind term has passed since it was seen armed. */
+#define UNCONFIRMED 12 /* A node without a confirmed lease uses SHORT, for which every blind term waits. */
+#define TURNS     13 /* With a device, a term that is not covered is blind. */
+#define OVERLAP   14 /* A blind term also waits until the other side has stopped counting the device's vote. */
 
 #define BIT(i)      (1 << (i))
 #define HAS(set, i) (((set) >> (i)) & 1)
@@ -91,6 +100,8 @@ byte in_term;             /* the nodes whose ring is intact and has begun a term
 byte holds;               /* the nodes that use the resource */
 byte lease[N];            /* the ticks for which a node may still use it; the guard enforces this */
 byte faults;
+byte lingering;           /* the nodes that count the device's vote although it has moved */
+byte overdue;             /* those that have done so for a tick, and stop before the next one */
 
 /* What each node has in memory. */
 byte witnesses[N];        /* the voters whose last term is this node's last term; 0 after a restart */
@@ -117,6 +128,12 @@ byte continuous;          /* the nodes that can have missed no term since their 
 byte writable;            /* the nodes that accept changes */
 #endif
 
+#ifdef SELF_FENCING
+byte armed;               /* the nodes whose daemon has a watchdog; a restart may change that */
+byte bound;               /* the nodes whose watchdog runs; a crash does not stop it */
+byte seen_armed[N];       /* the nodes that have one according to i's records, which survive a restart */
+#endif
+
 #ifdef ADMIN
 byte command[N];          /* the time of the latest command that the node knows */
 byte stored_command[N];
@@ -136,9 +153,24 @@ hidden byte next_waiting[N], next_recorded[N];
 #define ANNOUNCED(i)    MAX(wanted[i], (RULE(RETRACT) -> stored_relied[i] : 0))
 
 #if defined(TWO_NODE) || defined(FENCING)
-#define WAIT(i, length) UNLEASED
+#define WAIT(i, j, length) UNLEASED
+#elif defined(SELF_FENCING)
+#define WAIT(i, j, length) (HAS(seen_armed[i], j) -> (length) : UNLEASED)
 #else
-#define WAIT(i, length) (RULE(LEASE) -> (length) : relied[i])
+#define WAIT(i, j, length) (RULE(LEASE) -> (length) : relied[i])
+#endif
+
+/* A term in doubt renews no lease. Only a lingering vote depends on that, so the other checks do without. */
+#ifdef LINGERING
+#define RENEWING (in_term & ~doubted)
+#else
+#define RENEWING in_term
+#endif
+
+#ifdef SELF_FENCING
+#define STOPS(i) HAS(bound, i)
+#else
+#define STOPS(i) true
 #endif
 
 /* ------------------------------------------------------------------ the network and the machines */
@@ -149,7 +181,7 @@ inline break_rings(set) {
         if
         :: ring[a] & (set) ->
             in_term = in_term & ~BIT(a);
-            EACH(b, ring[a] & ~BIT(a)) waiting[AT(a, b)] = WAIT(a, recorded[AT(a, b)]) END
+            EACH(b, ring[a] & ~BIT(a)) waiting[AT(a, b)] = WAIT(a, b, recorded[AT(a, b)]) END
         :: else
         fi
     END;
@@ -199,7 +231,7 @@ inline power_off(i) {
 
 inline lose_disk(i) {
     EACH(a, NODES) stored[AT(i, a)] = SHORT END;
-    stored_relied[i] = SHORT; new_disk = BIT(i);
+    stored_relied[i] = (RULE(UNCONFIRMED) -> SHORT : LEASED(wanted[i])); new_disk = BIT(i);
 #ifdef DURABLE
     view[i] = 0; newest = newest & ~BIT(i); has_data = has_data & ~BIT(i);
 #endif
@@ -214,12 +246,15 @@ inline lose_disk(i) {
 }
 
 inline tick() {
+#ifdef LINGERING
+    break_rings(overdue); overdue = lingering; lingering = 0;
+#endif
     EACH(a, NODES)
 #ifndef TWO_NODE
         if
-        :: !HAS(in_term | paused, a) && lease[a] > 0 && lease[a] != UNLEASED ->
+        :: !HAS(RENEWING | paused, a) && lease[a] > 0 && lease[a] != UNLEASED ->
             lease[a]--;
-            if :: lease[a] == 0 -> holds = holds & ~BIT(a) :: else fi
+            if :: lease[a] == 0 && STOPS(a) -> holds = holds & ~BIT(a) :: else fi
         :: else
         fi;
 #endif
@@ -241,7 +276,8 @@ inline begin_term(i) {
         :: else ->
             /* Any other term had to wait for this node's lease, and that lease has not expired. */
             if
-            :: b && !informed && ((lease[a] > 0 && !COVERS(IN_RINGS & ~b)) || !RULE(INFORMED)) ->
+            :: b && !informed && (!DEVICE_VOTE || !RULE(TURNS)) &&
+               ((lease[a] > 0 && !COVERS(IN_RINGS & ~b)) || !RULE(INFORMED)) ->
                 informed = 1; source = a
             :: else
             fi
@@ -249,6 +285,11 @@ inline begin_term(i) {
     END;
     covered = covered || (informed && !RULE(EXCLUSIVE));
     carried = (informed || !RULE(PROOF) -> released[source] & ~members : 0);
+#ifdef SELF_FENCING
+    c = (informed || !RULE(WATCHDOG) -> seen_armed[source] & ~members : 0) | armed & members;
+    EACH(a, members) seen_armed[a] = c END;
+    bound = bound & (~members | holds) | armed & members;
+#endif
 
     c = (NODES & ~members) | (new_disk & members);
     EACH(b, NODES)
@@ -256,6 +297,10 @@ inline begin_term(i) {
         EACH(a, members)
             if :: !informed || a == source -> longest = MAX(longest, recorded[AT(a, b)]) :: else fi
         END;
+        /*
+         * The code withdraws this assumption once the members other than the new disk meet every cover. With
+         * three voters that takes node b itself, whose own record then replaces the assumption.
+         */
         if
         :: RULE(NEW_DISK) && !informed && (new_disk & members) && (COVERS(c) || c == NODES) -> longest = UNLEASED
         :: else
@@ -263,7 +308,10 @@ inline begin_term(i) {
         next_recorded[b] = (HAS(members, b) -> ANNOUNCED(b) : longest);
         /* If the witnesses cover, no absent node has had its lease renewed since the last term. */
         next_waiting[b] = (HAS(members | carried, b) -> 0 :
-                           (covered -> waiting[AT(source, b)] : WAIT(source, longest)))
+                           (covered -> waiting[AT(source, b)] : WAIT(source, b, longest)));
+#ifdef LINGERING
+        if :: RULE(OVERLAP) && !covered && next_waiting[b] == SHORT -> next_waiting[b]++ :: else fi
+#endif
     END;
 
     was_unknown = (!covered || HAS(unknown, source)) && (members | carried) != NODES;
@@ -273,9 +321,7 @@ inline begin_term(i) {
     EACH(a, members) table = table | owner[a] & BIT(a) END;
     table = (holds & members -> holds & members : table);
 #ifdef DURABLE
-    /* With the device as its witness, another term need not have waited for our lease before it wrote. */
-    b = covered || (informed && !DEVICE_VOTE);
-    continuous = continuous & ~members | (b -> continuous & members & witnesses[source] : 0);
+    continuous = continuous & ~members | (informed -> continuous & members & witnesses[source] : 0);
 #endif
 #ifdef ADMIN
     longest = 0;
@@ -287,12 +333,12 @@ inline begin_term(i) {
     EACH(a, members)
         EACH(b, NODES) waiting[AT(a, b)] = next_waiting[b]; recorded[AT(a, b)] = next_recorded[b] END;
         witnesses[a] = ring[i] | DEVICE_VOTE; owner[a] = table; released[a] = carried;
-        proof[a] = (RULE(PROOF) -> (HAS(c, a) -> proof[a] & ~members : 0) : proof[a]);
-        lease[a] = relied[a]
+        proof[a] = (RULE(PROOF) -> (HAS(c, a) -> proof[a] & ~members : 0) : proof[a])
     END;
     unknown = (was_unknown -> unknown | members : unknown & ~members);
     doubted = (was_doubted -> doubted | members : doubted & ~members);
-    in_term = in_term | members
+    in_term = in_term | members;
+    EACH(a, members & RENEWING) lease[a] = relied[a] END
 }
 
 /* Node j's lease is over or it is off, so whatever it held is free. */
@@ -301,7 +347,7 @@ inline release(i, j) {
         released[a] = released[a] | BIT(j); waiting[AT(a, j)] = 0; owner[a] = owner[a] & ~BIT(j);
         if
         :: (released[a] | ring[a]) & NODES ^ NODES
-        :: else -> unknown = unknown & ~BIT(a); doubted = doubted & ~BIT(a)
+        :: else -> unknown = unknown & ~BIT(a); doubted = doubted & ~BIT(a); lease[a] = relied[a]
         fi
     END
 }
@@ -408,7 +454,7 @@ inline acknowledge_command(i) {
 /* The faults stop and these voters form a ring. After a bounded time, the cluster must work again. */
 inline heal(set, i) {
     EACH(source, NODES & ~(set)) power_off(source) END;
-    running = running | (set) & NODES; paused = 0;
+    running = running | (set) & NODES; paused = 0; lingering = 0; overdue = 0;
     form_ring(set); begin_term(i); tick(); tick();
     EACH(source, ABSENT(i) & ~released[i])
         /* Only an unleased node needs a fence or an operator. */
@@ -433,6 +479,9 @@ inline heal(set, i) {
 
 /* All checks of liveness end in the same state, so that they do not add to the number of states. */
 inline forget_all() {
+#ifdef SELF_FENCING
+    armed = 0; bound = 0; EACH(a, NODES) seen_armed[a] = 0 END;
+#endif
     EACH(a, NODES)
         ring[a] = 0; lease[a] = 0; witnesses[a] = 0; released[a] = 0; owner[a] = 0; proof[a] = 0;
         wanted[a] = 0; relied[a] = 0; stored_relied[a] = 0;
@@ -452,11 +501,13 @@ inline forget_all() {
 
 #define AWAKE(set) (((set) & NODES & ~(running & ~paused)) == 0 && ((set) & ~IN_RINGS) == 0)
 
-/* The device votes for one partition at a time. A ring that loses the vote ends its term. */
-#ifdef DEVICE
-#define TAKE_VOTE break_rings(in_term)
+/* The device votes for one partition at a time. A ring that notices the loss of the vote ends its term. */
+#if defined(LINGERING)
+#define TAKE_VOTE(set) lingering = in_term & ~(set); overdue = overdue & ~(set)
+#elif defined(DEVICE)
+#define TAKE_VOTE(set) break_rings(in_term)
 #else
-#define TAKE_VOTE skip
+#define TAKE_VOTE(set) skip
 #endif
 
 #define HAS_QUORUM(set) (((set) & NODES) && COUNT(set) + COUNT(VOTERS & ~IN_RINGS) >= NEEDED)
@@ -464,7 +515,7 @@ inline forget_all() {
 
 /* A ring without quorum does nothing, so forming one only breaks the rings of its members. */
 #define RING(set) \
-    :: d_step { AWAKE(set) && HAS_QUORUM(set) -> TAKE_VOTE; form_ring(set); begin_term(FIRST(set)) } \
+    :: d_step { AWAKE(set) && HAS_QUORUM(set) -> form_ring(set); TAKE_VOTE(set); begin_term(FIRST(set)) } \
     :: d_step { AWAKE(set) && COUNT(set) == 1 -> form_ring(set); break_rings(set) } \
     :: d_step { ((set) & ~IN_RINGS) == 0 && HAS_QUORUM(set) -> heal(set, FIRST(set)); forget_all() }; break
 
@@ -499,6 +550,15 @@ inline forget_all() {
 #define PAUSE(i)
 #endif
 
+/* A daemon starts with or without a watchdog. A member that cannot stop is fenced before its ring breaks. */
+#ifdef SELF_FENCING
+#define SELF_FENCE(i) \
+    :: d_step { !HAS(running, i) -> armed = armed ^ BIT(i) } \
+    :: d_step { HAS(in_term, i) && HAS(MEMBERS(i), 1 - i) && NO_PROOFS -> power_off(1 - i); proof[i] = BIT(1 - i) }
+#else
+#define SELF_FENCE(i)
+#endif
+
 #define NODE(i) \
     :: d_step { !HAS(running, i) -> running = running | BIT(i) } \
     :: d_step { MAY_FAIL && HAS(running & ~paused, i) -> FAIL; stop_daemon(i) } \
@@ -507,7 +567,7 @@ inline forget_all() {
     :: d_step { MAY_FAIL && HAS(in_term, i) -> FAIL; leave(i) } \
     :: d_step { HAS(running & ~paused, i) -> store(i) } \
     :: d_step { witnesses[i] & DEVICE_VOTE -> witnesses[i] = witnesses[i] & ~DEVICE_VOTE } \
-    PAUSE(i) SERVICE(i)
+    PAUSE(i) SELF_FENCE(i) SERVICE(i)
 
 /* An operator changes node i's timeouts, or switches maintenance on or off. Giving up takes effect at once. */
 #define WANT(i, length) \

@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from aisexec.config.grammar import Item, Section
 from aisexec.config.problems import Where
-from aisexec.config.schema import keys
+from aisexec.config.schema import keys, transport_named
+from aisexec.config.secrets import NOT_SHOWN, SECRET, may_be_secret
 
 
 class Effect(Enum):
@@ -45,6 +46,9 @@ def changes(old: Section, new: Section) -> list[Change]:
         was = before[name][1].text if name in before else None
         now = item.text if name in after else None
         if was != now:
+            is_secret = any(may_be_secret(text or "") for text in (was, now))  # the key may be misspelt
+            if is_secret or (path, item.key) in SECRET:
+                was, now = was and NOT_SHOWN, now and NOT_SHOWN
             found.append(Change(item.where, name, was, now, _effect(path, item.key, transport)))
     return sorted(found, key=lambda change: (change.where.file, change.where.line))
 
@@ -71,13 +75,16 @@ def _label(section: Section) -> str:
         for item in section.items:
             if item.key == key and section.name in ("node", "logger_subsys", "logging_daemon", "interface"):
                 return f"{section.name}[{item.text}]"
+    for item in section.items if section.name == "fence_device" else ():
+        if item.key == "name":
+            return f"{section.name}[{item.text}]"
     return section.name
 
 
 def _transport(root: Section) -> str:
     """Return the transport that a daemon started with this file uses."""
     written = [item.text for totem in root.named("totem") for item in totem.items if item.key == "transport"]
-    return written[-1] if written else "knet"
+    return transport_named(written[-1]) if written else "knet"
 
 
 @cache

@@ -84,11 +84,11 @@ def _further_interface(section: Values, key: str, link: int, problems: Problems)
         problems.error(
             section.where,
             f"interface {link}: too many configured interfaces for non-Knet transport",
-            "udp and udpu have one interface: remove the section",
+            "only knet has several interfaces: remove the section",
         )
     else:
         problems.warning(
-            section.where, f"interface {link} is not used by udp and udpu", "remove the section"
+            section.where, f"interface {link} is used only by transport knet", "remove the section"
         )
 
 

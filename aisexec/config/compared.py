@@ -57,6 +57,13 @@ def _fence_policy(root: Values) -> Iterator[tuple[str, Setting]]:
                 shown = _hidden(str(value)) if info.key == "fence" else str(value)
                 where = str(section.where_of(info.key)) if section.given(info.key) else ""
                 yield f"{info.section}.{info.key}", Setting(shown, where)
+    for device in root.one("amf").all("fence_device"):
+        lines = sorted(f"{item.key} {item.text}" for item in device.items)
+        yield f"fence device {device.value('name')}", Setting(_hidden(" ".join(lines)), str(device.where))
+    for node in root.one("nodelist").all("node"):
+        if node.given("fence_levels"):
+            setting = Setting(node.value("fence_levels"), str(node.where_of("fence_levels")))
+            yield f"fence_levels of node {node.value('name') or node.value('nodeid')}", setting
 
 
 def _lines(block: Block, path: str) -> Iterator[tuple[str, Setting]]:

@@ -7,7 +7,7 @@
 #   change=   when a change applies. live: by reload or through cmap; reload: by reload only;
 #             start: at the next start; ignored: obsolete, has no effect
 #   knet=     overrides change= for transport knet
-#   on=       the only transport to which the key applies
+#   on=       the only transports to which the key applies
 # choice also accepts the values in also=, but does not list them in messages.
 # The comment above a key is its documentation. A section that holds only __many__ may be repeated.
 # `___many___ = text` makes a section accept any further key.
@@ -26,9 +26,10 @@ cluster_uuid = text(default=None, change=start)
 # Version number of the configuration. A node with a lower version than the others does not join. 0 disables
 # the check.
 config_version = u64(default=0, change=reload)
-# Network transport: knet (one or several links), udpu (unicast to each node) or udp (multicast or broadcast).
-transport = choice('knet', 'udp', 'udpu', default='knet', change=start)
-# Address family for resolving names. Default: ipv4 for transport udp, otherwise ipv6-4.
+# Network transport: knet (one or several links), udpu (unicast to each node), udp (multicast or broadcast) or
+# iba (RDMA on InfiniBand or RoCE). rdma is another name for iba.
+transport = choice('knet', 'udp', 'udpu', 'iba', 'rdma', default='knet', change=start)
+# Address family for resolving names. Default: ipv4 for transport udp, ipv4-6 for iba, otherwise ipv6-4.
 ip_version = choice('ipv4', 'ipv6', 'ipv4-6', 'ipv6-4', default=None, change=start)
 # Identifier of this node; replaced by nodelist.node.nodeid.
 nodeid = u32(default=None, change=ignored)
@@ -39,9 +40,9 @@ secauth = choice('on', 'off', also='false no 0', default='off', change=start, kn
 # Encryption library. Default: the fastest one installed. The knet values nss and gcrypt also select the
 # default.
 crypto_model = choice('nss', 'openssl', 'gcrypt', 'pycryptodome', default=None, change=start, knet=reload)
-# Cipher: AES-CBC with knet, AES-GCM or ChaCha20-Poly1305 with udp and udpu; requires crypto_hash.
+# Cipher: AES-CBC with knet, AES-GCM or ChaCha20-Poly1305 with the other transports; requires crypto_hash.
 crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
-# HMAC that authenticates traffic. With udp and udpu it is used only if crypto_cipher is none.
+# HMAC that authenticates traffic. Except with knet, it is used only if crypto_cipher is none.
 crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', default=None, change=start, knet=reload)
 # Cipher of corosync 1.x and 2.x.
 crypto_type = text(default=None, change=ignored)
@@ -72,7 +73,8 @@ rrp_autorecovery_check_timeout = u32(default=None, unit=ms, change=ignored)
 vsftype = text(default=None, change=ignored)
 # Sending threads of corosync 1.x.
 threads = u32(default=None, change=ignored)
-# Maximum packet size. Use more than 1500 only if all network devices support it.
+# Maximum packet size. Use more than 1500 only if all network devices support it. With transport iba, the
+# default is 1024 and the maximum is 4096.
 netmtu = u32(default=None, unit=bytes, change=start)
 # Token timeout: the token counts as lost after this time. token_coefficient is added per node. 0 selects the
 # default.
@@ -115,8 +117,8 @@ max_messages = u32(default=17, unit=messages, change=live)
 accelerated_window = u32(default=0, unit=messages, change=live)
 # Number of token visits to wait for a missing message before requesting its retransmission.
 miss_count_const = u32(default=5, unit='token visits', change=live)
-# Drop datagrams from addresses that are not in the nodelist. knet always drops them; there, the value no only
-# suppresses the log message.
+# Drop datagrams from addresses that are not in the nodelist. knet and iba always drop them; with knet, the
+# value no only suppresses the log message.
 block_unlisted_ips = choice('yes', 'no', default='yes', change=live)
 # Do not hold the token while messages are being retransmitted.
 cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
@@ -134,7 +136,7 @@ knet_compression_level = i32(default=0, change=live, on=knet)
 # A network interface (udp), or a link (knet).
 [[interface]]
 [[[__many__]]]
-# Link number. udp and udpu have only link 0.
+# Link number. Only knet has other links than 0.
 linknumber = u8(default=None, change=start)
 # Name of linknumber in corosync 1.x and 2.x.
 ringnumber = u8(default=None, change=start)
@@ -142,9 +144,10 @@ ringnumber = u8(default=None, change=start)
 bindnetaddr = text(default=None, change=start)
 # Send to the broadcast address instead of a multicast group.
 broadcast = choice('yes', 'no', default='no', change=start, on=udp)
-# Multicast group. Default: derived from cluster_name.
-mcastaddr = text(default=None, change=start, on=udp)
-# UDP port. Transport udp also sends from this port minus 1. Default: 5405.
+# Multicast group. Without it, udp derives one from cluster_name, and iba sends to each node.
+mcastaddr = text(default=None, change=start, on='udp iba')
+# UDP port, or with iba the port of the RDMA connection manager. Transport udp also sends from this port
+# minus 1. Default: 5405.
 mcastport = u16(default=None, change=start, knet=reload)
 # Time to live of multicast packets.
 ttl = u8(default=1, change=start, on=udp)
@@ -208,6 +211,8 @@ nodeid = u32(default=None, change=reload)
 name = text(default=None, change=reload)
 # Options for fencing this node if amf.fence is a fence agent, such as ip=192.0.2.101 or plug=3.
 fence = text(default=None, change=reload)
+# Fence levels of this node, instead of amf.fence_levels.
+fence_levels = text(default=None, change=reload)
 # Votes of the node.
 quorum_votes = u32(default=1, change=live)
 # Address or host name of the node.

@@ -44,7 +44,7 @@ def _row(info: KeyInfo) -> str:
     default = "required" if info.required else default_of(info)
     doc = (info.doc or same_elsewhere(info.key)).replace("|", "\\|")
     if info.on:
-        doc += f" Only with transport {info.on}."
+        doc += f" Only with transport {' or '.join(info.on)}."
     change = _CHANGE[info.change]
     if info.knet != info.change:
         change += f", with knet {_CHANGE[info.knet]}"
@@ -62,7 +62,7 @@ def _kind(info: KeyInfo) -> str:
     if info.kind == "choice":
         return one_of(info.options)
     text = {"text": "text", "texts": "text, repeatable", "priority": "priority", "nice": "max, min, number",
-            "dscp": "number or name"}
+            "dscp": "number or name", "duration": "duration; ms without a unit"}
     return text.get(info.kind, f"number, {info.unit}" if info.unit else "number")
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from aisexec.config.amf.dlm import check_dlm
 from aisexec.config.amf.fence import check_fence
 from aisexec.config.amf.load import build_cluster, check_quorum
+from aisexec.config.amf.protection import check_self_fence
 from aisexec.config.links import derive_knet
 from aisexec.config.load import Loaded
 from aisexec.config.logging_section import derive_logging
@@ -13,7 +15,7 @@ from aisexec.config.machine import Machine
 from aisexec.config.model import Effective, Network, Node, System
 from aisexec.config.network import derive_network, network_of_links
 from aisexec.config.nodes import ResolvedNode, find_local, resolve_nodes
-from aisexec.config.problems import Problem, Problems
+from aisexec.config.problems import Problem, Problems, Where
 from aisexec.config.quorum import check_expected_votes, derive_quorum
 from aisexec.config.rights import rights
 from aisexec.config.schema import Values
@@ -62,9 +64,11 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     amf, here = NOTHING, local.nodeid if local is not None else 0
     if loaded.amf is not None:
         amf = build_cluster(loaded.amf, listed, problems, machine, here)
+        check_dlm(root, quorum, amf, Where(loaded.amf.where.file), problems)
     if amf.groups:
         check_quorum(root, quorum, problems)
     check_fence(root, machine, problems)
+    check_self_fence(root, quorum, problems)
     allowed = rights(root, problems)
     found = _in_order(loaded.problems.found + problems.found, loaded.path)
     if network is None:

@@ -24,6 +24,7 @@ def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOpt
         links=link_addresses(config.network.knet),
         crypto=None if config.network.knet is None else config.network.knet.crypto,
         authenticated=is_authenticated(config),
+        encrypted=is_encrypted(config),
         names={node.nodeid: node.name for node in config.nodes if node.name},
         amf=config.amf,
     )
@@ -33,6 +34,14 @@ def is_authenticated(config: Effective) -> bool:
     """Return True if the transport rejects packets from senders that lack the key."""
     knet = config.network.knet
     return config.network.security is not None if knet is None else knet.crypto is not None
+
+
+def is_encrypted(config: Effective) -> bool:
+    """Return True if the transport also hides the content of packets from those who lack the key."""
+    knet, security = config.network.knet, config.network.security
+    if knet is not None:
+        return knet.crypto is not None and knet.crypto.cipher is not None
+    return security is not None and not security.algorithm.startswith(("sha", "md5"))
 
 
 def may_have_others(config: Effective) -> bool:

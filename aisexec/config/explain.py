@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from aisexec.config.amf.protection import unprotected_services
 from aisexec.config.load import Loaded
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.services.lease_length import SPARE, STOPPING, lease_length
+from aisexec.totem.ticks import drop_time
 from aisexec_ipc.votes import votes_needed
 
 _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
@@ -27,6 +29,14 @@ def check_report(loaded: Loaded) -> str:
     else:
         lines.append(f"{path}: can be used")
     return _printable("\n".join(lines) + "\n")
+
+
+def protection_report(loaded: Loaded, config: Effective) -> str:
+    """Return the lines of `aisexec -t` about the services that only the lease protects, if there are any."""
+    lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf)]
+    if lines:
+        lines.append("To protect services, require a fence device or set self_fence in section amf")
+    return _printable("".join(f"{line}\n" for line in lines))
 
 
 def explain(config: Effective) -> str:
@@ -50,6 +60,9 @@ def _cluster(config: Effective) -> list[str]:
     if network.transport == "udp":
         group = "broadcast" if network.broadcast else f"multicast group {network.mcast_address}"
         lines[-1] += f" (and {network.port - 1} for sending), {group}, ttl {network.ttl}"
+    elif network.transport == "iba":
+        group = network.mcast_address and f"multicast group {network.mcast_address}"
+        lines[-1] += f", {group or 'unicast to each node'}, RDMA datagrams of up to {network.mtu} bytes"
     interface = network.interface_name or "no interface at present"
     lines.append(f"This node: {network.nodeid} at {network.local_address} on {interface}")
     security = network.security
@@ -120,6 +133,11 @@ def _consequences(config: Effective) -> list[str]:
         f"  watchdog:  a timeout below {recovery:.0f} s plus the watchdog's update interval resets nodes"
         " during a normal recovery",
     ]
+    if totem.early_consensus and config.quorum.provider:
+        lines.append(
+            f"  early:     with only aisexec 1.4.0 or later, recovery takes {drop_time(totem.token):.3f} s,"
+            " and a longer pause removes a node; set consensus to prevent that"
+        )
     knet = config.network.knet
     if knet is not None and len(knet.links) > 1:
         silence = max(link.ping_timeout for link in knet.links)
@@ -175,6 +193,7 @@ def _services(config: Effective) -> list[str]:
         *lines,
         f"  takeover:  {lease + STOPPING:.3f} s after a node is lost: its lease lasts token + consensus +"
         f" {SPARE:.0f} s, and it has {STOPPING:.0f} s to stop",
+        "             later by its agents' stop timeouts, or by twice watchdog_timeout with self_fence",
         "             immediately if the node shuts down cleanly or amf.fence has fenced it",
     ]
 

@@ -20,6 +20,7 @@ from aisexec.config.limits import (
     SYNTAX_ERRORS_MAX,
 )
 from aisexec.config.problems import Problems, Where
+from aisexec.config.secrets import may_be_secret
 from aisexec.config.stray_text import hidden
 
 BLANKS = " \t\udca0"
@@ -77,6 +78,13 @@ def parse(data: bytes, file: str) -> tuple[Section, Problems]:
     return parser.root, parser.problems
 
 
+def _is_well_formed(line: str) -> bool:
+    """Return True if a line is a valid item, or the valid start of a section."""
+    if "{" in line:
+        return line.endswith("{") and _NAME.fullmatch(line[:-1].rstrip(BLANKS + ":")) is not None
+    return ":" in line and _NAME.fullmatch(line.partition(":")[0].rstrip(BLANKS)) is not None
+
+
 class _Parser:
     def __init__(self, file: str) -> None:
         self.root = Section("", "", Where(file))
@@ -106,7 +114,12 @@ class _Parser:
         indent = len(raw) - len(raw.lstrip(b" \t\xa0"))
         if text != "}" and self.inner[-1] is None:
             self.inner[-1] = indent
-        if "{" in text:
+        if may_be_secret(text) and not _is_well_formed(text):  # errors are logged, so this one quotes nothing
+            write = "write 'key: value'. A value cannot contain '{': use password_script for such a password"
+            self.problems.error(
+                where, "invalid line, which is not shown because it may have a password", write
+            )
+        elif "{" in text:
             self._section_start(text, where, indent)
         elif ":" in text:
             self._item(text, where)

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import cache
 
+from aisexec.config.fence_keys import device_keys
 from aisexec.config.grammar import Item, Section
-from aisexec.config.kinds import dscp
+from aisexec.config.kinds import dscp, milliseconds
 from aisexec.config.load import Loaded
 from aisexec.config.model import Effective, System
 from aisexec.config.schema import keys as schema_keys
@@ -45,6 +46,7 @@ def configuration_keys(loaded: Loaded, config: Effective) -> dict[str, Value]:
         keys.update(_section(section))
     keys.update(_nodes(loaded.root.named("nodelist")))
     keys.update((item.key, text(item.text)) for item in loaded.root.items)
+    keys.update(device_keys(loaded.values))
     keys.update(_admitted(loaded.admitted))
     keys.update(_derived(config, keys))
     return {key: value for key, value in keys.items() if is_key(key)}
@@ -66,6 +68,8 @@ def _value(path: str, item: Item) -> Value:
         return u64(int(item.text))
     if (path, item.key) == ("totem", "ip_dscp"):
         return u8(dscp(item.text) or 0)
+    if _kinds().get((path, item.key)) == "duration":
+        return u32(milliseconds(item.text))
     make = None if path in TEXTS else MAKERS.get(_kinds().get((path, item.key), ""))
     return text(item.text) if make is None else make(int(item.text))
 
@@ -127,6 +131,7 @@ def _nothing(section: Section) -> Iterator[Pair]:
 
 
 SPECIAL: dict[str, Callable[[Section], Iterator[Pair]]] = {
+    "amf.fence_device": _nothing,
     "nodelist": _nothing,
     "totem.interface": _interface,
     "logging.logger_subsys": _logger_subsys,
@@ -160,7 +165,7 @@ def _derived(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
         return
     link = "totem.interface.0"
     yield f"{link}.bindnetaddr", written[f"nodelist.node.{local}.ring0_addr"]
-    if network.transport == "udp":
+    if network.mcast_address:
         yield f"{link}.mcastaddr", written.get(f"{link}.mcastaddr", text(network.mcast_address))
         yield f"{link}.mcastport", u16(network.port)
     yield from _runtime_keys(config, written)

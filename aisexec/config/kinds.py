@@ -43,6 +43,7 @@ NICE_MAX = 2**31 - 1
 _NUMBER = re.compile(r"[ \t\n\v\f\r]*([+-]?[0-9]{1,40})", re.ASCII)
 
 _WITH_UNIT = re.compile(r"([0-9]{1,9})[ \t]*([a-zA-Z]+)", re.ASCII)
+_DURATION = re.compile(r"\s*\+?([0-9]{1,40}(?:\.[0-9]{1,9})?)[ \t]*([a-zA-Z]*)", re.ASCII)
 _MILLISECONDS = {
     **dict.fromkeys(("ms", "msec", "millisecond", "milliseconds"), 1),
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1000),
@@ -91,6 +92,25 @@ def _whole_number(kind: str) -> Check:
         return number
 
     return check
+
+
+def _duration(value: str, min: str = "0", **_: str) -> int:
+    match = _DURATION.fullmatch(value)
+    factor = match and _MILLISECONDS.get(match[2].lower() or "ms")
+    if not match or not factor:
+        raise BadValueError("is not a duration", "write 500ms, 5s or 2min")
+    number = round(float(match[1]) * factor)
+    if number < int(min):
+        write = f"write at least {int(min) / 1000:g}s; a number without a unit is in milliseconds"
+        raise BadValueError("is too short", write)
+    if number > _RANGES["u32"][1]:
+        raise BadValueError("is too long", f"write at most {_RANGES['u32'][1] // 60_000}min")
+    return number
+
+
+def milliseconds(text: str) -> int:
+    """Convert a valid value of the type `duration`."""
+    return _duration(text)
 
 
 def _without_unit(value: str, unit: str) -> str:
@@ -166,6 +186,7 @@ CHECKS: dict[str, Check] = {
     "priority": _priority,
     "nice": _nice,
     "dscp": _dscp,
+    "duration": _duration,
     "text": _text,
     "texts": _texts,
 }

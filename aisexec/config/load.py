@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from aisexec.config.amf.grammar import Block
-from aisexec.config.amf.load import amf_path, load_amf
+from aisexec.config.amf.grammar import parse as parse_amf
+from aisexec.config.amf.load import amf_path, read_amf
 from aisexec.config.checks import check_sections, check_values
 from aisexec.config.files import read_file
 from aisexec.config.grammar import Section, parse
@@ -15,6 +16,7 @@ from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
 from aisexec.config.uidgid import UidGid, from_directory, from_sections
 from aisexec.exit_codes import ExitCode
+from aisexec.services.options import AMF_CONF, COROSYNC_CONF
 
 DEFAULT_PATH = "/etc/corosync/corosync.conf"
 PATH_VARIABLES = ("COROSYNC_MAIN_CONFIG_FILE", "OPENAIS_MAIN_CONFIG_FILE")
@@ -38,6 +40,8 @@ class Loaded:
     problems: Problems = field(default_factory=Problems)
     readable: bool = True
     """False if the main file could not be read or parsed, in which case no further checks run."""
+    texts: dict[str, str] = field(default_factory=dict, repr=False)
+    """The text of corosync.conf and amf.conf as they were read, by name."""
 
     @property
     def errors(self) -> list[Problem]:
@@ -65,17 +69,38 @@ def config_path(option: str | None = None, environ: Mapping[str, str] = os.envir
     return next((environ[name] for name in PATH_VARIABLES if environ.get(name)), DEFAULT_PATH)
 
 
-def load(path: str | None = None, environ: Mapping[str, str] = os.environ) -> Loaded:
+def file_paths(main_file: str, environ: Mapping[str, str] = os.environ) -> dict[str, str]:
+    """Return where corosync.conf and amf.conf are, or are to be created, by name."""
+    beside = os.path.join(os.path.dirname(main_file) or ".", AMF_CONF)
+    return {COROSYNC_CONF: main_file, AMF_CONF: amf_path(main_file, environ) or beside}
+
+
+def as_text(data: bytes) -> str:
+    """Decode a file so that `as_bytes` restores it exactly, even if it is not UTF-8."""
+    return data.decode("utf-8", "surrogateescape")
+
+
+def as_bytes(text: str | None) -> bytes | None:
+    """Return the content of a file that `as_text` has decoded, or None for a file that does not exist."""
+    return None if text is None else text.encode("utf-8", "surrogateescape")
+
+
+def load(
+    path: str | None = None,
+    environ: Mapping[str, str] = os.environ,
+    replaced: Mapping[str, str | None] | None = None,
+) -> Loaded:
     """Read and validate the main file, uidgid.d and amf.conf. Errors go to `Loaded.problems` and are not
-    raised.
+    raised. `replaced` gives texts to use instead of the files with those names; None means no file.
     """
+    contents = {name: as_bytes(text) for name, text in (replaced or {}).items()}
     file = config_path(path, environ)
     problems = Problems()
     for name in PARSER_VARIABLES:
         if environ.get(name, "").split(":")[-1] not in OWN_PARSERS:
             what = f"{environ[name]!r} has no effect"
             problems.warning(Where(name), what, "the file is always read in corosync.conf syntax")
-    data = _read(file, problems)
+    data = contents[COROSYNC_CONF] or b"" if COROSYNC_CONF in contents else _read(file, problems)
     root, syntax = parse(data if data is not None else b"", file)
     if syntax.errors:
         # Report only the syntax errors, because other errors could be their consequences.
@@ -93,9 +118,15 @@ def load(path: str | None = None, environ: Mapping[str, str] = os.environ) -> Lo
         problems.found.extend(_early(problem) for problem in reading.found)
         check_sections(root, problems)
         check_values(values, problems)
-        if values.one("amf").value("mode") == "enabled" and (path := amf_path(file, environ)) is not None:
-            amf = load_amf(path, problems)
-    return Loaded(file, root, values, admitted, amf, problems, readable=data is not None)
+        is_enabled = values.one("amf").value("mode") == "enabled"
+        if AMF_CONF not in contents and (path := amf_path(file, environ)) is not None:
+            contents[AMF_CONF] = read_amf(path, problems if is_enabled else Problems())
+        if is_enabled and (services := contents.get(AMF_CONF)) is not None:
+            amf = parse_amf(services, file_paths(file, environ)[AMF_CONF], problems)
+    texts = {
+        name: as_text(one) for name, one in (contents | {COROSYNC_CONF: data}).items() if one is not None
+    }
+    return Loaded(file, root, values, admitted, amf, problems, data is not None, texts)
 
 
 def _early(problem: Problem) -> Problem:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
@@ -17,6 +17,9 @@ from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
 from aisexec.services.amf.model import OCF_ROOT
+
+if TYPE_CHECKING:
+    from aisexec.net.rdma.port import Port
 
 IFF_UP = 0x1
 
@@ -135,6 +138,23 @@ class Machine:
     """The state directory named in the environment, if any."""
     resolve_soon: Callable[[Sequence[str]], None] = _no_prefetch
     """Announces the names that `resolve` will be asked for, so that they can be looked up in parallel."""
+    drbd_handler: Callable[[str], str] = _no_problem
+    """Returns a handler in DRBD's configuration file that needs Pacemaker, or "" if none or not searched."""
+    is_public: Callable[[str], bool] = lambda path: False
+    """Returns True if all users may read a file."""
+    ordered_after_daemon: Callable[[str], str] = _no_problem
+    """Returns the line that orders a systemd unit after the daemon's, or "" if none or not searched."""
+    require_rdma_device: Callable[[], None] = lambda: None
+    """Raises RdmaError if the RDMA libraries are missing or find no device."""
+    rdma_port: Callable[[str, int], Port | None] = lambda address, interface_index: None
+    """Returns the RDMA port of a local address, or None if not searched. Raises RdmaError if it has none."""
+
+
+def is_public(path: str) -> bool:
+    """Return True if the mode of a file lets all users read it."""
+    with suppress(OSError):
+        return bool(os.stat(path).st_mode & 0o004)
+    return False
 
 
 AGENT_TIMEOUT = 10.0
@@ -168,6 +188,9 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         # systemd passes a list; use its first entry
         environ.get("STATE_DIRECTORY", "").partition(":")[0] or None,
         resolver.ahead,
+        is_public=is_public,
+        require_rdma_device=_require_rdma_device,
+        rdma_port=_rdma_port,
     )
 
 
@@ -197,6 +220,18 @@ def _has_compression(model: str) -> bool:
 
     name = COMPRESSIONS[model]
     return not name or library(name) is not None
+
+
+def _require_rdma_device() -> None:
+    from aisexec.net.rdma.port import require_device
+
+    require_device()
+
+
+def _rdma_port(address: str, interface_index: int) -> Port:
+    from aisexec.net.rdma.port import find_port
+
+    return find_port(address, interface_index)
 
 
 def reverse(address: IPAddress) -> str | None:

@@ -36,6 +36,7 @@ _KINDS = {
     "priority": f"One of {one_of(PRIORITIES)}",
     "nice": "max, min or a number",
     "dscp": "A number or a name",
+    "duration": "A duration such as 5s or 2min, or a number (ms)",
 }
 
 
@@ -86,7 +87,7 @@ def _key(info: KeyInfo) -> Iterator[str]:
     change = _CHANGES[info.change]
     if info.knet != info.change:
         change += " With transport knet, a reload applies a change."
-    only = f" Only with transport {info.on}." if info.on else ""
+    only = f" Only with transport {' or '.join(info.on)}." if info.on else ""
     yield from _sentences(f"{_kind(info)}{_default(info)}.{only} {change.strip()}")
 
 

@@ -27,7 +27,8 @@ area_bytes = u64(default=64000000, unit=bytes, change=reload)
 queue_bytes = u64(default=128000000, unit=bytes, change=reload)
 # Maximum size of all queued messages in the cluster. At the limit, sending fails.
 bytes = u64(default=256000000, unit=bytes, change=reload)
-# Maximum number of messages in one queue. At the limit the queue is full, whatever their size.
+# Maximum number of messages of one priority in a queue. At the limit that priority is full, whatever their
+# size.
 messages = u32(min=1, default=65536, change=reload)
 # Maximum number of queues that one connection may have open.
 opens = u32(min=1, default=4096, change=reload)

@@ -1,4 +1,4 @@
-"""Derive the addresses, port and multicast group for udp and udpu, as corosync's totemconfig.c does."""
+"""Derive the addresses, port and multicast group for udp, udpu and iba, as totemconfig.c does."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from aisexec.config.machine import IFF_UP, LocalAddress, Machine
 from aisexec.config.model import Network
 from aisexec.config.nodes import ResolvedNode, choose, ip_version
 from aisexec.config.problems import Problems, Where
+from aisexec.config.rdma import check_port
 from aisexec.config.resolver import IPAddress
-from aisexec.config.schema import Values
+from aisexec.config.schema import Values, transport_named
 from aisexec.net.knet.settings import KnetSettings
+from aisexec.net.rdma.limits import DATAGRAM_DEFAULT
 
 DEFAULT_PORT = 5405
 BROADCAST = "255.255.255.255"
@@ -82,26 +84,29 @@ class Interface:
 def derive_network(
     root: Values, nodes: list[ResolvedNode], local: ResolvedNode, machine: Machine, problems: Problems
 ) -> Network:
-    """Return the settings for udp or udpu. Invalid values are reported and replaced by defaults."""
+    """Return the settings for udp, udpu or iba. Invalid values are reported and replaced by defaults."""
     totem = root.one("totem")
-    transport = cast(Literal["udp", "udpu"], totem.value("transport"))
+    transport = cast(Literal["udp", "udpu", "iba"], transport_named(totem.value("transport")))
     interface = Interface(root)
     port = interface.get("mcastport")[0]
     ttl, where = interface.get("ttl")
     if ttl is not None and ttl != 1 and transport != "udp":
-        problems.error(
-            where, "can only set ttl on multicast transport types for interface 0", "remove ttl"
-        )
+        advice = "remove ttl, which RDMA does not use" if transport == "iba" else "remove ttl"
+        problems.error(where, "can only set ttl on multicast transport types for interface 0", advice)
     broadcast = interface.get("broadcast")[0] == "yes"
     _check_port_below(transport, port, interface, problems)
-    group = _group(totem, interface, local, broadcast, machine, problems) if transport == "udp" else ""
+    group = ""
+    if transport == "udp":
+        group = _group(totem, interface, local, broadcast, machine, problems)
+    elif transport == "iba":
+        group = _rdma_group(totem, interface, local, machine, problems)
     match = match_interface(local.address, tuple(machine.addresses))
     if match is None or not match.exact:
         _address_missing(local, match, problems)
     elif not match.found.flags & IFF_UP:
         problems.warning(local.where, f"interface {match.found.name} with address {local.address} is down")
     name = match.found.name if match is not None and match.exact else None
-    return Network(
+    network = Network(
         transport=transport,
         nodeid=local.nodeid,
         local_address=str(local.address),
@@ -114,7 +119,12 @@ def derive_network(
         interface_name=name,
         interface_index=machine.interface_index(name) if name else None,
         dscp=totem.value("ip_dscp"),
+        mtu=totem.value("netmtu") or DATAGRAM_DEFAULT,
     )
+    if transport == "iba":
+        is_up = match is not None and match.exact and bool(match.found.flags & IFF_UP)
+        check_port(totem, network, local.where, machine, problems, is_up=is_up)
+    return network
 
 
 def network_of_links(
@@ -177,6 +187,19 @@ def _group(
     return _written_group(str(written), where, ip_version(totem), local, machine, problems)
 
 
+def _rdma_group(
+    totem: Values, interface: Interface, local: ResolvedNode, machine: Machine, problems: Problems
+) -> str:
+    """Return the multicast group of transport iba, or "" if it sends to each node."""
+    broadcast, where = interface.get("broadcast")
+    if broadcast == "yes":
+        problems.error(where, "RDMA has no broadcast", "remove it, and set mcastaddr to use multicast")
+    written, where = interface.get("mcastaddr")
+    if written is None:
+        return ""
+    return _written_group(str(written), where, ip_version(totem), local, machine, problems)
+
+
 def _written_group(
     written: str,
     where: Where,
@@ -204,7 +227,7 @@ def _written_group(
         problems.error(
             where,
             f"mcastaddr {group} is not a correct multicast address for interface 0",
-            "write an address in 239.192.0.0/14, or remove the key to derive it from cluster_name",
+            "write an address in 239.192.0.0/14, or remove the key",
         )
     return str(group)
 

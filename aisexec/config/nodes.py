@@ -12,7 +12,7 @@ from aisexec.config.limits import KNET_NODEID_MAX, LINKS_MAX, NODES_MAX
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.resolver import IPAddress, numeric_address
-from aisexec.config.schema import Values
+from aisexec.config.schema import Values, transport_named
 from aisexec.config.stray_text import inner
 
 FAMILIES = {"ipv4": (4,), "ipv6": (6,), "ipv4-6": (4, 6), "ipv6-4": (6, 4)}
@@ -31,7 +31,7 @@ class ResolvedNode(NamedTuple):
     nodeid: int
     generated: bool
     addresses: Mapping[int, IPAddress]
-    """The node's addresses by link number. udp and udpu have only link 0."""
+    """The node's addresses by link number. Only knet has other links than 0."""
     name: str
     votes: int
     where: Where
@@ -48,7 +48,7 @@ def ip_version(totem: Values) -> str:
     written = totem.value("ip_version")
     if written is not None:
         return str(written)
-    return "ipv4" if totem.value("transport") == "udp" else "ipv6-4"
+    return {"udp": "ipv4", "iba": "ipv4-6"}.get(transport_named(totem.value("transport")), "ipv6-4")
 
 
 def choose(addresses: list[IPAddress], version: str) -> IPAddress | None:
@@ -236,7 +236,7 @@ def _check_links(node: Values, problems: Problems) -> None:
             problems.error(
                 node.where_of(key),
                 f"{key}: too many configured interfaces for non-Knet transport",
-                "udp and udpu have one link: remove it",
+                "only knet has several links: remove it",
             )
 
 

@@ -15,6 +15,7 @@ from aisexec.config.grammar import Item, Section
 from aisexec.config.kinds import CHECKS, REPEATED, BadValueError
 from aisexec.config.limits import SUGGESTIONS_MAX
 from aisexec.config.problems import Problems, Where
+from aisexec.config.secrets import SECRET
 from aisexec.config.stray_text import inner, stray_text_in
 from aisexec.exit_codes import ExitCode
 
@@ -35,14 +36,16 @@ OLD_SECTIONS = {
 """Obsolete sections, which are accepted but ignored, and the hint in their warning."""
 
 
-SECRET = frozenset({("totem", "key")})
-"""Keys whose values must never appear in a message."""
-
 REMOVE_HINT = "remove it"
 """The hint for an unknown name that resembles no known one."""
 
 CLOSED = frozenset({"uidgid"})
 """Sections in which corosync rejects unknown keys."""
+
+
+def transport_named(written: str) -> str:
+    """Return the transport that a value of totem.transport selects."""
+    return "iba" if written == "rdma" else written
 
 
 class KeyInfo(NamedTuple):
@@ -59,13 +62,13 @@ class KeyInfo(NamedTuple):
     doc: str
     knet: str
     """The value of `change` with transport knet."""
-    on: str
-    """The only transport to which the key applies, or "" if it applies to all."""
+    on: tuple[str, ...]
+    """The only transports to which the key applies, or () if it applies to all."""
 
     def change_on(self, transport: str) -> str:
         """Return when a new value takes effect with this transport: "live", "reload", "start" or "ignored".
         """
-        if self.on not in ("", transport):
+        if self.on and transport not in self.on:
             return "ignored"
         return self.knet if transport == "knet" else self.change
 
@@ -334,8 +337,10 @@ def _is_repeated(section: Any) -> bool:
 
 
 def _check_text(path: str, key: str, value: object, where: Where, problems: Problems) -> None:
-    if isinstance(value, str) and (path, key) not in SECRET and (found := stray_text_in(value)):
-        problems.warning(where, f"{_dotted(path, key)}: {found[0]}", found[1])
+    if isinstance(value, str) and (path, key) != ("totem", "key") and (found := stray_text_in(value)):
+        is_quoted = (path, key) in SECRET and "#" in found[0]
+        what = "the text from '#' on is part of the value" if is_quoted else found[0]
+        problems.warning(where, f"{_dotted(path, key)}: {what}", found[1])
 
 
 def _report(
@@ -424,7 +429,7 @@ def _keys_of(spec: Any, path: str) -> Iterator[KeyInfo]:
         yield KeyInfo(
             path, key, kind, options, _default(spec, key), "default" not in spec[key],
             arguments.get("unit", ""), change, _comment(comment), arguments.get("knet", change),
-            arguments.get("on", ""),
+            tuple(arguments.get("on", "").split()),
         )  # fmt: skip
     for name in spec.sections:
         if name == MANY:

@@ -10,7 +10,7 @@ from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
 from aisexec.config.machine import CRYPTO_PACKAGES, Machine
 from aisexec.config.nodes import ResolvedNode
 from aisexec.config.problems import Problems, Where
-from aisexec.config.schema import Values
+from aisexec.config.schema import Values, transport_named
 from aisexec.net.knet.settings import Crypto
 from aisexec.net.settings import Security
 
@@ -128,8 +128,7 @@ def derive_crypto(
 def derive_security(
     root: Values, nodes: list[ResolvedNode], machine: Machine, problems: Problems
 ) -> Security | None:
-    """Return the encryption settings for udp and udpu, or None if encryption is off or the key is unusable.
-    """
+    """Return the encryption settings of udp, udpu and iba, or None without encryption or a usable key."""
     totem = root.one("totem")
     algorithm = wanted(totem).algorithm
     if algorithm is None:
@@ -163,7 +162,9 @@ def _warn_unencrypted(totem: Values, nodes: list[ResolvedNode], problems: Proble
         "frames are neither encrypted nor authenticated: anyone on the network can read messages and"
         " disrupt the cluster"
     )
-    if totem.value("transport") != "knet":
+    if transport_named(totem.value("transport")) == "iba":
+        others = ""
+    elif totem.value("transport") != "knet":
         others = " (nodes that run corosync cannot join then; the next corosync release supports only knet)"
     elif any(totem.given(key) for key in ("secauth", "crypto_cipher", "crypto_hash")):
         others = "; the next corosync release refuses an unencrypted cluster"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from aisexec.config.limits import (
     KNET_NETMTU_MAX,
@@ -16,7 +17,9 @@ from aisexec.config.limits import (
 )
 from aisexec.config.model import Derived
 from aisexec.config.problems import Problems, Where
-from aisexec.config.schema import Values
+from aisexec.config.schema import Values, transport_named
+from aisexec.net.rdma.limits import DATAGRAM_DEFAULT, DATAGRAM_MAX
+from aisexec.net.rdma.wire import HEADER_SIZE as RDMA_HEADER
 from aisexec.totem.settings import Settings
 
 MINIMUM = 30
@@ -47,6 +50,30 @@ _MAY_BE_ZERO = frozenset(
 ACCELERATED_MISS_COUNT = 2
 """The lowest miss_count_const that allows messages to be sent after the token."""
 
+EARLY_CONSENSUS_NODES = 16
+EARLY_CONSENSUS_TOKEN = 3000
+"""Early consensus needs this many nodes and milliseconds of token timeout. Below them it would save little,
+and the consensus timeout is what lets the cluster survive a pause of a few seconds.
+"""
+
+
+class PacketSizes(NamedTuple):
+    """A transport's default and largest netmtu, and the bytes of each packet that its own header takes."""
+
+    default: int
+    most: int
+    how: str
+    header: int = 0
+
+
+_UDP_SIZES = PacketSizes(UDP_NETMTU, UDP_PAYLOAD_MAX, "over UDP")
+_SIZES = {
+    "knet": PacketSizes(KNET_NETMTU_MAX, KNET_NETMTU_MAX, "by knet"),
+    "udp": _UDP_SIZES,
+    "udpu": _UDP_SIZES,
+    "iba": PacketSizes(DATAGRAM_DEFAULT, DATAGRAM_MAX, "over RDMA", RDMA_HEADER),
+}
+
 
 class Timing:
     """Derives the Totem values and records the source of each in `derived`."""
@@ -56,6 +83,7 @@ class Timing:
         self.old = [self.totem.one("timeout"), root.one("timeout")]
         self.nodes = nodes
         self.knet = self.totem.value("transport") == "knet"
+        self.sizes = _SIZES[transport_named(self.totem.value("transport"))]
         self.derived: dict[str, Derived] = {}
         self.where: dict[str, Where] = {}
         self._derive()
@@ -88,7 +116,7 @@ class Timing:
         for key in ("window_size", "max_messages", "accelerated_window"):
             self._plain(key, "messages")
         self._plain("heartbeat_failures_allowed", "times")
-        self._plain("netmtu", "bytes", KNET_NETMTU_MAX if self.knet else UDP_NETMTU, "default")
+        self._plain("netmtu", "bytes", self.sizes.default, "default")
 
     def _plain(self, key: str, unit: str, default: int | None = None, source: str = "default") -> int:
         """Record and return a key's value or its default. As in corosync, 0 selects the default for most
@@ -150,12 +178,11 @@ class Timing:
                 f" less than join timeout ({self['join']} ms)",
                 f"write {int(1.2 * self['token'])} or remove the key",
             )
-        largest, how = (KNET_NETMTU_MAX, "by knet") if self.knet else (UDP_PAYLOAD_MAX, "over UDP")
-        if not NETMTU_MIN <= self["netmtu"] <= largest:
+        if not NETMTU_MIN <= self["netmtu"] <= self.sizes.most:
             problems.error(
                 self.where["netmtu"],
-                f"totem.netmtu: frames of {self['netmtu']} bytes cannot be sent {how}",
-                f"write a number from {NETMTU_MIN} to {largest}, or remove the key",
+                f"totem.netmtu: frames of {self['netmtu']} bytes cannot be sent {self.sizes.how}",
+                f"write a number from {NETMTU_MIN} to {self.sizes.most}, or remove the key",
             )
         self._warn_of_risky_values(problems)
 
@@ -206,6 +233,14 @@ class Timing:
         return 0 if chosen else WIDE_VISIT_BYTES // self["netmtu"]
 
     @property
+    def early_consensus(self) -> bool:
+        """True in a large cluster, unless the operator has chosen a timeout that this would override."""
+        holders = map(self._holder, ("consensus", "hold"))
+        is_chosen = any(values.given(name) and values.value(name) for values, name in holders)
+        is_large = self.nodes >= EARLY_CONSENSUS_NODES and self["token"] >= EARLY_CONSENSUS_TOKEN
+        return is_large and not is_chosen
+
+    @property
     def recovery(self) -> float:
         """The worst-case time in seconds from a node's failure to the new membership."""
         return (self["token"] + self["consensus"]) / 1000
@@ -228,13 +263,14 @@ class Timing:
             window_size=self["window_size"],
             max_messages=self["max_messages"],
             widest_visit=self.widest_visit,
-            net_mtu=self["netmtu"] - FRAME_HEADERS - overhead,
+            net_mtu=self["netmtu"] - self.sizes.header - FRAME_HEADERS - overhead,
             own_mtu=KNET_PACKET_MAX if self.knet else self["netmtu"],
             uncut_packet=KNET_UNCUT_PACKET if self.knet and self.totem.value("link_mode") != "passive" else 0,
             heartbeat_failures_allowed=self["heartbeat_failures_allowed"],
             max_network_delay=self["max_network_delay"] / 1000,
             cancel_token_hold_on_retransmit=self.totem.value("cancel_token_hold_on_retransmit") == "yes",
             accelerated_window=self.accelerated_window,
+            early_consensus=self.early_consensus,
         )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Protocol
 
 from aisexec.host._sync_thread import SyncThread
@@ -70,7 +71,8 @@ class JournalWriter:
         return self._thread
 
     def _file_step(self, step: NewSegment | DropSegments) -> None:
-        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 0)
+        with suppress(PermissionError):  # without root, a daemon that was started with nice cannot undo it
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 0)
         try:
             if isinstance(step, NewSegment):
                 self._files.new_segment(step)

@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 class LazyPrograms:
     """An aisexec.services.programs.Programs that ignores all requests until begin() has started the guard."""
 
-    def __init__(self, state_dir: str, log: Log) -> None:
+    def __init__(self, state_dir: str, log: Log, token_timeout: Callable[[], float] = lambda: 0.0) -> None:
         self._state_dir = state_dir
         self._log = log
+        self._token_timeout = token_timeout
         self._guard: GuardedPrograms | None = None
         self._connection: tuple[Loop, Callable[[ProgramEvent], object]] | None = None
 
@@ -38,6 +39,7 @@ class LazyPrograms:
             except OSError as error:
                 self._log(LOG_ERR, f"Cannot start the guard; the services in amf.conf will not run: {error}")
                 return
+            self._guard.token_timeout = self._token_timeout
             if self._connection is not None:
                 self._guard.connect(*self._connection)
 

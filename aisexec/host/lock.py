@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import fcntl
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from aisexec.exit_codes import ExitCode, FatalError
+from aisexec.host.state import DISK_FULL
 
 LOCK_FILE: Final = "aisexec.lock"
 
@@ -24,40 +26,61 @@ class NodeLock:
 
     def __init__(self, state_dir: str) -> None:
         self.path = os.path.join(state_dir, LOCK_FILE)
-        self._fd = -1
+        self._fd = self._directory = -1
 
     def acquire(self) -> None:
-        """Take the lock, or raise LockError."""
-        fd = -1
+        """Take the lock, or raise LockError. A full disk is no error."""
         try:
-            fd = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            os.ftruncate(fd, 0)
-            os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
+            self._lock_file()
+            self._lock_directory()
         except BlockingIOError:
-            holder = _holder(fd)
-            os.close(fd)
+            holder = _holder(self._fd) if self._fd >= 0 else "another process"
+            self._close()
             raise LockError(
                 f"Another aisexec instance is already running: {holder} holds {self.path}. Stop it, or give"
                 " this node a state directory of its own (system.state_dir).",
                 ExitCode.ALREADY_RUNNING,
             ) from None
         except OSError as error:
-            if fd >= 0:
-                os.close(fd)
+            self._close()
             raise LockError(
                 f"Cannot take the lock {self.path}: {error.strerror} ({error.errno}). The state directory"
-                " must exist and be writable, and its disk must not be full.",
+                " must exist and be writable.",
                 ExitCode.ACQUIRE_LOCK,
             ) from None
-        self._fd = fd
+        with suppress(OSError):  # the process id serves only the error message above
+            os.ftruncate(self._fd, 0)
+            os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
+
+    def _lock_file(self) -> None:
+        try:
+            self._fd = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
+        except OSError as error:
+            if error.errno not in DISK_FULL:
+                raise
+        else:
+            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    def _lock_directory(self) -> None:
+        """Exclude a daemon that had no room to create the file."""
+        try:
+            self._directory = os.open(os.path.dirname(self.path), os.O_RDONLY | os.O_CLOEXEC)
+            fcntl.flock(self._directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            if isinstance(error, BlockingIOError) or self._fd < 0:  # NFS cannot lock a directory
+                raise
 
     def release(self) -> None:
         """Release the lock. Calling this twice is harmless."""
-        if self._fd >= 0:
+        with suppress(OSError):
             os.ftruncate(self._fd, 0)
-            os.close(self._fd)
-            self._fd = -1
+        self._close()
+
+    def _close(self) -> None:
+        for fd in (self._directory, self._fd):
+            if fd >= 0:
+                os.close(fd)
+        self._fd = self._directory = -1
 
 
 def _holder(fd: int) -> str:

@@ -56,6 +56,7 @@ class WatchdogDevice:
         self._wanted = threading.Event()
         self._closing = False
         self.keep_alive_failures = 0
+        self.may_disarm: Callable[[], bool] = lambda: True
         info = bytearray(_INFO.size)
         with suppress(OSError):  # not every driver supports every ioctl
             ioctl(self._fd, WDIOC_GETSUPPORT, info)
@@ -128,7 +129,7 @@ class LocalMachine:
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
             "AISEXEC_PYTHON": sys.executable,
         }
-        self.is_restarting = self.has_new_disk = False
+        self.is_restarting = self.has_new_disk = self.has_earlier_guard = False
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""
@@ -193,6 +194,11 @@ class LocalMachine:
         """Stop the watchdog. Call this only on a clean exit: after any other, the machine must be reset."""
         watchdog, self._watchdog = self._watchdog, None
         if watchdog is None:
+            return
+        if not watchdog.may_disarm():
+            log(
+                LOG_ERR, "Services may still be running, so the watchdog stays armed and will reset this node"
+            )
             return
         log(LOG_INFO, "magically closing the watchdog.")
         try:

@@ -12,24 +12,31 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
 from aisexec.host.guard_files import name_of, record_of
-from aisexec.services.programs import Command, Mount, ProgramEvent, Resumed
+from aisexec.host.machine import AGENTS_COMMANDS
+from aisexec.services.programs import DLM_AGENT, Command, Mount, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.executives import find_guard
 from aisexec_guard.launch import launch
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, Request
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
-"""A guard that does not answer for this many seconds is considered hung and is replaced within the lease."""
+"""A guard that does not answer for this many seconds is considered hung and is replaced within the lease.
+
+A longer token timeout extends this, because it says how long a process on this machine may stall.
+"""
 
 STARTUP_TIMEOUT: Final = 30.0
 """The answer timeout in seconds for a new guard, which first stops what its predecessor left running."""
+
+STALL: Final = 2.0
+"""After this many seconds between two renewals, the guard may not have been scheduled either."""
 
 RESTART_DELAY: Final = 1.0
 """The seconds before the next attempt if a guard cannot be started or dies before it is ready."""
@@ -110,6 +117,8 @@ class GuardedPrograms:
         self._name = name_of(state_dir)
         self._record = record_of(state_dir)
         self._log = log
+        self.token_timeout: Callable[[], float] = lambda: 0.0
+        """Returns the seconds of `totem.token`, which a reload can change."""
         self._clock = clock
         self._loop: Loop | None = None
         self._deliver: Callable[[ProgramEvent], object] = lambda event: None
@@ -119,12 +128,16 @@ class GuardedPrograms:
         self._closing = self._leaves_running = self._outlives = False
         self._lost_because = ""
         """Why the previous guard was lost."""
+        self._logged: set[str] = set()
+        """The warnings since a guard was last ready. Each is logged once, however many attempts fail."""
+        self._renewed_at = float("-inf")
         self._reset()
         if not self._readopt():
             self._start()
 
     def _reset(self) -> None:
-        self._ready = self._writing = False
+        self._ready = self._writing = self._was_heard = False
+        self._allowed_pause = protocol.AllowPause(0.0)
         self._incoming = b""
         self._unsent = bytearray()
         self._held: list[protocol.Held] = []
@@ -172,7 +185,12 @@ class GuardedPrograms:
         guard = self._process
 
         def look() -> None:
-            if guard is self._process and not (self._ready or self._closing):
+            if guard is not self._process or self._ready or self._closing:
+                return
+            was_heard, self._was_heard = self._was_heard, False
+            if was_heard:  # it is running a slow stop action
+                self._later(STARTUP_TIMEOUT, look)
+            else:
                 self._lost(HANGS)
 
         self._later(STARTUP_TIMEOUT, look)
@@ -245,11 +263,12 @@ class GuardedPrograms:
 
     def _handle(self, report: protocol.Report) -> None:
         if isinstance(report, protocol.Notice):
-            # An older guard rejects WatchUnit, which is harmless because nothing waits for its answer.
+            # An older guard rejects newer requests, which is harmless because nothing waits for its answer.
             self._log(LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE, report.text)
             return
         self._unanswered = None
         if isinstance(report, protocol.Alive):
+            self._was_heard = True
             return
         if isinstance(report, protocol.Held):
             self._held.append(report)
@@ -259,6 +278,7 @@ class GuardedPrograms:
             return
         if isinstance(report, protocol.Clean):
             self._ready = True
+            self._logged.clear()
             self._send(protocol.Heard())
             self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""
@@ -276,14 +296,21 @@ class GuardedPrograms:
         self._deliver(Resumed(held))
 
     def _lost(self, why: str) -> None:
-        self._log(
-            LOG_WARNING,
-            f"The guard (process {self._process.pid}) {why}: starting a new one, which stops its processes.",
+        if self._socket.fileno() < 0:  # this guard is already being replaced
+            return
+        pid = self._process.pid
+        self._warn_once(
+            why, f"The guard (process {pid}) {why}: starting a new one, which stops its processes."
         )
         self._lost_because = f"the guard {why}"
         self._disconnect()
         self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard's descendants
         self._later(GONE_POLL if self._ready else RESTART_DELAY, self._replace)
+
+    def _warn_once(self, kind: str, text: str) -> None:
+        if kind not in self._logged:
+            self._logged.add(kind)
+            self._log(LOG_WARNING, text)
 
     def _replace(self) -> None:
         if self._closing:
@@ -294,7 +321,7 @@ class GuardedPrograms:
         try:
             self._start()
         except OSError as error:
-            self._log(LOG_WARNING, f"Cannot start the guard: {error.strerror}")
+            self._warn_once(str(error.errno), f"Cannot start the guard: {error.strerror}; retrying")
             self._later(RESTART_DELAY, self._replace)
         else:
             self._watch()
@@ -325,6 +352,9 @@ class GuardedPrograms:
     def watch_unit(self, number: int, component: str, unit: str) -> None:
         self._send(protocol.WatchUnit(number, component, unit))
 
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        self._send(protocol.WatchLink(number, address, device))
+
     def unwatch(self, number: int) -> None:
         self._send(protocol.Unwatch(number))
 
@@ -346,6 +376,11 @@ class GuardedPrograms:
     def keep(self, component: str, key: str) -> None:
         self._send(protocol.Keep(component, key))
 
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
+        if (request := protocol.AllowPause(seconds, is_fenced)) != self._allowed_pause:
+            self._allowed_pause = request
+            self._send(request)
+
     def leave_running(self) -> None:
         self._leaves_running = True
 
@@ -355,7 +390,10 @@ class GuardedPrograms:
         slept, self._slept = self._slept, _slept(self._clock)
         self._lease = until + slept
         now = self._clock()
-        timeout = ANSWER_TIMEOUT if self._ready else STARTUP_TIMEOUT
+        if self._unanswered is not None and now - self._renewed_at > STALL:
+            self._unanswered = now
+        self._renewed_at = now
+        timeout = max(ANSWER_TIMEOUT if self._ready else STARTUP_TIMEOUT, self.token_timeout())
         if self._unanswered is not None and now - self._unanswered > timeout:
             self._lost(HANGS)
         elif self._socket.fileno() >= 0:
@@ -369,7 +407,13 @@ def _slept(clock: Callable[[], float]) -> float:
 
 
 def _parts(command: Command) -> tuple[list[str], dict[str, str], list[str]]:
-    return list(command.argv), dict(command.env), list(command.ending)
+    argv = launch("notifier") if command.argv == (NOTIFIER,) else _installed(command.argv)
+    return argv, dict(command.env), _installed(command.ending)
+
+
+def _installed(argv: Sequence[str]) -> list[str]:
+    """Replace the name of aisexec's own resource agent by its path in this installation."""
+    return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
 
 
 def _identity(command: Command) -> tuple[str, str, dict[str, list[int]]]:

@@ -22,6 +22,9 @@ JOURNAL_FOLDER: Final = "journal"
 RING_SEQ_MAX: Final = 2**63 - 1
 """A stored ring sequence number above this means a corrupt file; no ring gets that far."""
 
+DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+"""The errors with which the daemon starts nevertheless, because they pass when the operator frees space."""
+
 _SEQ = struct.Struct("=Q")  # host byte order, as in corosync's file
 _VOTES = struct.Struct("=I")
 _MODE: Final = 0o600
@@ -66,9 +69,13 @@ class RingIdFile:
     def __init__(self, state_dir: str, nodeid: int) -> None:
         self.path = os.path.join(state_dir, f"ringid_{nodeid}")
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
+        self._marker: str | None = None
+        """The file of `mark_new_disk`. Invariant: it is created before the ring id file."""
+        self.problem: str | None = None
+        """Why the last write has failed, or None if it has succeeded."""
 
     def mark_new_disk(self, name: str) -> bool:
-        """Create an empty file beside the ring id file if that is missing. Return True if the file is due.
+        """Have an empty file created before the ring id file if that is missing. Return True if it is due.
 
         Call this before `load`. A ring id file without that file then shows an upgrade from a release that
         lacked it, even if the first start on a new disk has crashed.
@@ -76,28 +83,36 @@ class RingIdFile:
         marker = os.path.join(os.path.dirname(self.path), name)
         if os.path.exists(self.path):
             return os.path.exists(marker)
+        self._marker = marker
         with suppress(OSError):  # `load` reports an unwritable directory
-            os.close(os.open(marker, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
+            self._create_marker()
         return True
+
+    def _create_marker(self) -> None:
+        if self._marker is not None:
+            os.close(os.open(self._marker, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _MODE))
+            self._marker = None
 
     def load(self, *, has_device: bool = False) -> int:
         """Return the stored number. If the file is missing, short or zero, store and return a random one.
 
         Other nodes may remember rings that this node represented before it lost the file, and a random start
         avoids reusing their ids. Raise StateError if the file cannot be read or created, or is corrupt.
+        A full disk only sets `problem`.
         """
+        seq = 0
         try:
             content = self._read()
-            seq: int = _SEQ.unpack_from(content)[0] if len(content) >= _SEQ.size else 0
+            seq = _SEQ.unpack_from(content)[0] if len(content) >= _SEQ.size else 0
             if not seq:
                 seq = 1 + int.from_bytes(os.urandom(8), "little") % RING_SEQ_BEGIN_MAX
                 self._write(seq)
         except OSError as error:
-            raise StateError(
-                f"Couldn't create ringid file '{self.path}': {_reason(error)}. The directory must exist"
-                " and be writable, and its disk must not be full.",
-                ExitCode.STORE_RINGID,
-            ) from None
+            text = f"Couldn't create ringid file '{self.path}': {_reason(error)}."
+            if error.errno not in DISK_FULL:
+                advice = "The directory must exist and be writable."
+                raise StateError(f"{text} {advice}", ExitCode.STORE_RINGID) from None
+            self.problem = f"{text} Starting without it. Free space on the state directory's disk."
         if seq > RING_SEQ_MAX:
             raise StateError(
                 f"The ringid file '{self.path}' is corrupt (it contains {seq:#x}): remove it. The node then"
@@ -107,20 +122,22 @@ class RingIdFile:
         return seq + RING_SEQ_SKIP if not has_device and os.path.isdir(self._journal) else seq
 
     def store(self, seq: int) -> str | None:
-        """Write the number. Return None, or an error message for the log; a failure is not fatal."""
+        """Write the number. Return a message for the log if writes begin to fail, which is not fatal."""
+        was_failing, self.problem = self.problem is not None, None
         try:
             self._write(seq)
         except OSError as error:
-            return (
+            self.problem = (
                 f"Couldn't store new ring id {seq:x} to stable storage ({self.path}): {_reason(error)}."
                 " Fix this before restarting the node, or the other nodes may ignore it for a while."
             )
-        return None
+        return None if was_failing else self.problem
 
     def _read(self) -> bytes:
         return _read(self.path, _SEQ.size)
 
     def _write(self, seq: int) -> None:
+        self._create_marker()
         _write(self.path, _SEQ.pack(seq))
 
 
@@ -144,9 +161,11 @@ class ExpectedVotesFile:
                 _write(self.path, _VOTES.pack(0))
                 return 0
         except OSError as error:
+            if error.errno in DISK_FULL:  # `store` reports it
+                return 0
             raise StateError(
                 f"Unable to load ev_tracking file '{self.path}': {_reason(error)}. The directory must exist"
-                " and be writable, and its disk must not be full.",
+                " and be writable.",
                 ExitCode.SERVICE_ENGINE_INIT,
             ) from None
         votes: int = _VOTES.unpack_from(content)[0]

@@ -10,6 +10,9 @@ from typing import Final
 CLOSE_TIMEOUT: Final = 5.0
 """The seconds that shutdown waits for pending writes."""
 
+RETRY_DELAY: Final = 1.0
+"""The seconds after which a failed write is repeated."""
+
 
 class StoredFiles:
     """Files in the current directory. Of several pending writes to one file, only the newest is made."""
@@ -18,8 +21,9 @@ class StoredFiles:
         """`failed` is called in the writer thread with the file's name and the error."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
-        self._unwritten: set[str] = set()
-        """The files whose last write has failed."""
+        self._unwritten: dict[str, bytes] = {}
+        """The content of the files whose last write has failed."""
+        self._retry: threading.Timer | None = None
         self._changed = threading.Lock()
         self._thread: threading.Thread | None = None
 
@@ -38,9 +42,18 @@ class StoredFiles:
         """Queue a write of the file and return at once."""
         with self._changed:
             self._waiting[name] = content
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name="store", daemon=True)
-                self._thread.start()
+            self._start_thread()
+
+    def _start_thread(self) -> None:
+        if self._thread is None:
+            self._thread = threading.Thread(target=self._run, name="store", daemon=True)
+            self._thread.start()
+
+    def _write_again(self) -> None:
+        with self._changed:
+            self._retry = None
+            self._waiting = self._unwritten | self._waiting
+            self._start_thread()
 
     def is_synced(self, name: str) -> bool:
         """Return True if the last content passed to `store` is on the disk."""
@@ -52,21 +65,27 @@ class StoredFiles:
         thread = self._thread
         if thread is not None:
             thread.join(CLOSE_TIMEOUT)
+        if (retry := self._retry) is not None:
+            retry.cancel()
 
     def _run(self) -> None:
         while True:
             with self._changed:
                 if not self._waiting:
                     self._thread = None
+                    if self._unwritten and self._retry is None:
+                        self._retry = threading.Timer(RETRY_DELAY, self._write_again)
+                        self._retry.daemon = True
+                        self._retry.start()
                     return
                 name, content = next(iter(self._waiting.items()))
             try:
                 _replace(name, content)
-                self._unwritten.discard(name)
+                self._unwritten.pop(name, None)
             except OSError as error:
-                if name not in self._unwritten:  # a service may retry until the disk has room
+                if name not in self._unwritten:  # it is retried until the disk has room
                     self._failed(f"{name} in the state directory: {error.strerror}")
-                self._unwritten.add(name)
+                self._unwritten[name] = content
             with self._changed:
                 if self._waiting[name] is content:
                     del self._waiting[name]

@@ -44,6 +44,10 @@ class Notifier:
         """Report that start-up continues, and extend the start timeout by `seconds`."""
         return self._send(f"STATUS={_one_line(status)}\nEXTEND_TIMEOUT_USEC={round(1e6 * seconds)}")
 
+    def extend_timeout(self, seconds: float) -> bool:
+        """Keep systemd from killing the daemon for `seconds`, although its stop timeout passes."""
+        return self._send(f"EXTEND_TIMEOUT_USEC={round(1e6 * seconds)}")
+
     def stopping(self, status: str) -> bool:
         """Report that the daemon is shutting down on purpose."""
         return self._send(f"STOPPING=1\nSTATUS={_one_line(status)}")

@@ -166,6 +166,11 @@ class Driver:
             return
         self._end()
 
+    @property
+    def is_leaving(self) -> bool:
+        """True while a shutdown waits for the services to stop."""
+        return self._leaving and not self._stopping
+
     def _end(self) -> None:
         self._stopping = self.runner.stopped = True
         self._transport.close()

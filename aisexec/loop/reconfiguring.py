@@ -7,6 +7,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Protocol
 
 import gevent
@@ -15,7 +16,7 @@ from gevent.event import AsyncResult
 from aisexec.icmap import Icmap
 from aisexec.node.effects import LoggingKeysChanged, ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
-from aisexec.services.options import ConfigResult
+from aisexec.services.options import ConfigResult, FileTask
 from aisexec.services.reload import publish_error
 from aisexec.totem.settings import Settings
 
@@ -40,6 +41,9 @@ class Configuration(Protocol):
     def read(self) -> ConfigResult:
         """Read and check the configuration files. This runs in a separate thread."""
 
+    def carry_out(self, task: FileTask) -> ConfigResult:
+        """Check or install files. This runs in a separate thread."""
+
     def take_effect(self, world: object) -> list[str]:
         """Apply a configuration that `read()` prepared. Return a message for each change that failed."""
 
@@ -55,6 +59,9 @@ class NoConfiguration:
 
     def read(self) -> ConfigResult:
         return ConfigResult(("this daemon has no configuration file",), None)
+
+    def carry_out(self, task: FileTask) -> ConfigResult:
+        return self.read()
 
     def take_effect(self, world: object) -> list[str]:
         return []
@@ -78,8 +85,8 @@ class Reconfiguring:
         self._turn = turn
         self._loop = gevent.get_hub().loop
         self._now = time.monotonic
-        self._readings: deque[int] = deque()
-        """The serial numbers of the requested reads. The first is in progress."""
+        self._readings: deque[ReadConfiguration] = deque()
+        """The requested reads. The first is in progress."""
         self._keys_since = float("-inf")
         self._keys_count = 0
         self._keys_timer: Any = None
@@ -89,8 +96,8 @@ class Reconfiguring:
     def carry_out(self, effect: ConfigurationEffect) -> None:
         """Carry out one configuration effect."""
         match effect:
-            case ReadConfiguration(serial):
-                self._readings.append(serial)
+            case ReadConfiguration():
+                self._readings.append(effect)
                 if len(self._readings) == 1:
                     self._read()
             case Reconfigured(world):
@@ -120,10 +127,12 @@ class Reconfiguring:
                 findings = ConfigResult((f"reading the configuration failed: {result.exception!r}",), None)
             self._have_read(findings)
 
-        gevent.get_hub().threadpool.spawn(self._configuration.read).rawlink(done)
+        task = self._readings[0].task
+        work = self._configuration.read if task is None else partial(self._configuration.carry_out, task)
+        gevent.get_hub().threadpool.spawn(work).rawlink(done)
 
     def _have_read(self, findings: ConfigResult) -> None:
-        serial = self._readings.popleft()
+        serial = self._readings.popleft().serial
         if self._stopped:
             return
         self._executive.configuration_read(serial, findings, self._now())

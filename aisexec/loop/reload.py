@@ -6,24 +6,27 @@ runs in the event loop, after the executive has applied its part.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from aisexec.config import Effective, Loaded, effective, load, this_machine
+from aisexec.config import Effective, Loaded, load, this_machine
 from aisexec.config.changes import Change, Effect, changes
 from aisexec.config.compared import compared_settings
 from aisexec.config.keys import configuration_keys
 from aisexec.config.live_logging import live_logging
 from aisexec.config.live_totem import live_totem, written_keys
+from aisexec.config.load import as_bytes, file_paths
+from aisexec.config.missing import strictly_effective
 from aisexec.config.model import Network
 from aisexec.diagnostics.log import LogError, Logger
+from aisexec.host import config_files
 from aisexec.icmap import Icmap, Value
 from aisexec.net._libcrypto import LibcryptoError, library
 from aisexec.net.base import Transport
 from aisexec.net.interfaces import interface_addresses
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
+from aisexec.services.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
@@ -85,9 +88,53 @@ class Reloader:
 
     def read(self) -> ConfigResult:
         """Read the files, and check them against this machine and the fixed settings. Never raises."""
+        return self._check(*self._load({}))
+
+    def carry_out(self, task: FileTask) -> ConfigResult:
+        """Like `read`, with the task's files. If the daemon could start with them, write them or try to."""
+        paths = file_paths(self._active.path)
+        loaded, config = self._load(task.files, [paths[name] for name in task.strict])
+        result = self._check(loaded, config)
+        if config is None:
+            return result
+        for name in self._writing_order(task):
+            try:
+                if task.installs:
+                    previous = as_bytes(task.previous.get(name))
+                    config_files.install(paths[name], as_bytes(task.files[name]), previous)
+                else:
+                    config_files.rehearse(paths[name], as_bytes(task.files[name]))
+            except OSError as error:
+                return ConfigResult((f"{paths[name]}: cannot write the file: {error.strerror}",), None)
+        if task.installs or (new := result.reconfiguration) is None:
+            return result._replace(is_installed=task.installs)
+        edited = [
+            f"{paths[name]}: warning: the file has edits that were never loaded; a copy of it will be kept"
+            for name, text in task.files.items()
+            if config_files.is_other_than(
+                paths[name], map(as_bytes, (text, self._active.loaded.texts.get(name)))
+            )
+        ]
+        return result._replace(reconfiguration=replace(new, warnings=(*new.warnings, *edited)))
+
+    def _writing_order(self, task: FileTask) -> list[str]:
+        """Order the files so that the daemon can start after a crash between the two writes, if possible.
+
+        Otherwise amf.conf may name a node that nodelist lacks.
+        """
+        if not task.installs or len(task.files) < 2:
+            return list(task.files)
+        is_amf_first = self._load({AMF_CONF: task.files[AMF_CONF]})[1] is not None
+        return sorted(task.files, key=lambda name: (name == AMF_CONF) != is_amf_first)
+
+    def _load(
+        self, replaced: Mapping[str, str | None], strict: Sequence[str] = ()
+    ) -> tuple[Loaded, Effective | None]:
+        loaded = load(self._active.path, replaced=replaced)
+        return loaded, strictly_effective(loaded, this_machine(interface_addresses()), strict)
+
+    def _check(self, loaded: Loaded, config: Effective | None) -> ConfigResult:
         before = self._active
-        loaded = load(before.path)
-        config = effective(loaded, this_machine(interface_addresses()))
         if config is None:
             return ConfigResult(tuple(map(str, loaded.errors)), None)
         if config.network.knet is not None and config.network.knet.crypto is not None:
@@ -98,8 +145,17 @@ class Reloader:
             return ConfigResult(tuple(wrong), None)
         keys = _keys(before.keys, loaded, config)
         world = ActiveConfig(loaded, config, before.path, keys)
-        new = Reconfiguration(config.totem, self._options(config), keys, world)
+        options = replace(self._options(config), path=before.path, files=loaded.texts)
+        found = self._changes(before.loaded, loaded)
+        warnings = [*loaded.warnings, *(change for change in found if change.effect is not Effect.NOW)]
+        at_once = tuple(str(change) for change in found if change.effect is Effect.NOW)
+        new = Reconfiguration(config.totem, options, keys, world, {}, tuple(map(str, warnings)), at_once)
         return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
+
+    def _changes(self, before: Loaded, after: Loaded) -> list[Change]:
+        """Return all changes since the start that wait for a restart, and the others since `before`."""
+        waiting = [one for one in changes(self._started_with, after.root) if one.effect is Effect.RESTART]
+        return waiting + [one for one in changes(before.root, after.root) if one.effect is not Effect.RESTART]
 
     def take_effect(self, world: object) -> list[str]:
         """Reconfigure the transport and the log, and log each change. Return the transport's failures."""
@@ -115,14 +171,7 @@ class Reloader:
             self._log(LOG_ERR, f"{error.text} The logging settings were not changed.")
         if world.loaded.amf is not None:
             self._begin_programs()
-        waiting = changes(self._started_with, world.loaded.root)
-        found = [change for change in waiting if change.effect is Effect.RESTART]
-        found += [
-            change
-            for change in changes(before.loaded.root, world.loaded.root)
-            if change.effect is not Effect.RESTART
-        ]
-        for priority, what in report(world.loaded, found):
+        for priority, what in report(world.loaded, self._changes(before.loaded, world.loaded)):
             self._log(priority, what)
         return failures
 

@@ -1,4 +1,4 @@
-"""The Python part of the udp and udpu transports: start-up with retries, errors, and interface checks."""
+"""The Python part of the udp and udpu transports: sockets, errors, and interface checks."""
 
 from __future__ import annotations
 
@@ -7,23 +7,14 @@ import socket
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 import gevent
 
 from aisexec.exit_codes import ExitCode
-from aisexec.net import loss
 from aisexec.net._datagrams import Datagrams, Source, send
-from aisexec.net.addresses import SockAddr, family_of, from_raw, is_link_local, raw, show, sockaddr
-from aisexec.net.base import (
-    LinkChange,
-    Log,
-    NetError,
-    NetStats,
-    Received,
-    Transport,
-)
+from aisexec.net.addresses import SockAddr, from_raw, is_link_local, raw, show, sockaddr
+from aisexec.net.base import LinkChange, Log, NetError
 from aisexec.net.hints import (
     FIREWALL,
     QUEUE_FULL_ERRORS,
@@ -33,36 +24,13 @@ from aisexec.net.hints import (
     send_hint,
 )
 from aisexec.net.interfaces import ABSENT, Interface, find_interface
-from aisexec.net.knet.settings import KnetSettings
-from aisexec.net.limits import (
-    BIND_PAUSE,
-    BIND_RETRIES,
-    OWN_FRAMES_MAX,
-    OWN_FRAMES_PAUSE,
-    RECEIVE_SIZE_MAX,
-    SEND_FAILURES_WARNED,
-    SENDERS_KNOWN_MAX,
-    TURN_WAIT,
-)
+from aisexec.net.limits import RECEIVE_SIZE_MAX, SEND_FAILURES_WARNED, SENDERS_KNOWN_MAX, TURN_WAIT
 from aisexec.net.path_probe import Path, PathProbes
-from aisexec.net.reports import Reports
 from aisexec.net.segmentation import REFUSALS, GsoFallback, enable_gro
 from aisexec.net.settings import NetworkSettings
+from aisexec.net.single_link import READABLE, NotYetError, SingleLinkTransport
 from aisexec.net.sockets import datagram_socket, device_mtu, set_receive_timeout
-from aisexec.totem.types import LOG_DEBUG, LOG_ERR, LOG_NOTICE, LOG_WARNING
-
-if TYPE_CHECKING:
-    from aisexec.net.sealing import Sealing
-
-_READABLE: Final = 1  # libev's EV_READ
-
-
-class _NotYetError(Exception):
-    """The sockets cannot be opened now, but a retry may succeed."""
-
-    def __init__(self, text: str, exit_code: ExitCode) -> None:
-        super().__init__(text)
-        self.exit_code = exit_code
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
 
 class Peer(NamedTuple):
@@ -79,53 +47,22 @@ class Peer(NamedTuple):
         return cls(name, address, raw(address))
 
 
-class DatagramTransport(Datagrams, Transport):
-    """The base class of the udp and udpu transports.
-
-    `log` receives messages for the operator (subsystem TOTEM), and `clock` returns monotonic seconds. The
-    constructor raises NetError for settings that cannot work.
-    """
+class DatagramTransport(Datagrams, SingleLinkTransport):
+    """The base class of the udp and udpu transports."""
 
     def __init__(
         self, settings: NetworkSettings, log: Log, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self.settings = settings
-        self.stats = NetStats()
-        self._log = log
-        self._clock = clock
-        self._reports = Reports(log, clock)
+        SingleLinkTransport.__init__(self, settings, log, clock)
         self._gso_fallback = GsoFallback()
         self._path_probes = PathProbes("netmtu", log, clock)
-        self.test_loss = loss.TestLoss.from_environment(os.environ)
         self.nodeid = settings.nodeid
-        self._security: Sealing | None = None
-        if settings.security is not None:
-            from aisexec.net.sealing import Sealing
-
-            self._security = Sealing(settings, settings.security, self.stats, self._reports, log, clock)
-            self._security.reply = self.send_as_is
+        if self._security is not None:
             self.sealing = self._security.batches
         self._link: Interface | None = None
-        self._family = self._only_family()
         self._peers: dict[int, Peer] = {}
         self._sockets: list[socket.socket] = []
         self._watchers: list[Any] = []
-        self._on_ready: Callable[[], None] | None = None
-        self._own_wakeup: Any = None
-
-    def _only_family(self) -> socket.AddressFamily:
-        try:
-            family = family_of(self.settings.local_address)
-            families = {family_of(address) for address in self.settings.members.values()}
-        except ValueError as error:
-            raise NetError(f"{error}; the address must be numeric.", ExitCode.FATAL_ERROR) from None
-        if families - {family}:
-            raise NetError(
-                f"The nodelist mixes IPv4 and IPv6 addresses; transport {self.settings.transport}"
-                f" needs all of them in the same family as {self.settings.local_address}.",
-                ExitCode.FATAL_ERROR,
-            )
-        return family
 
     # Opening and closing
 
@@ -138,18 +75,13 @@ class DatagramTransport(Datagrams, Transport):
 
     def start(self, on_ready: Callable[[], None]) -> None:
         """Open the sockets, retrying for a few seconds where that may help. Raise NetError on failure."""
-        if self.test_loss is not None:
-            self._log(
-                LOG_WARNING,
-                f"TEST ONLY: {self.test_loss.percent:g} % of received frames are dropped"
-                f" (seed {self.test_loss.seed}) because {loss.VARIABLE} is set.",
-            )
-        readable = self._open_with_retries()
+        self._announce_test_loss()
+        readable = self._retry(self._open_or_close)
         self._on_ready = on_ready
         loop = gevent.get_hub().loop
         for each in readable:
             enable_gro(each)
-            watcher = loop.io(each.fileno(), _READABLE)
+            watcher = loop.io(each.fileno(), READABLE)
             watcher.start(on_ready)
             self._watchers.append(watcher)
         if self.own_frames:
@@ -157,38 +89,26 @@ class DatagramTransport(Datagrams, Transport):
         if self._link is not None and self._link.up:
             self._log(LOG_NOTICE, f"The network interface [{self.settings.local_address}] is now up.")
 
-    def _open_with_retries(self) -> list[socket.socket]:
-        attempt = 0
-        while True:
-            try:
-                return self._open()
-            except _NotYetError as error:
-                self._close_sockets()
-                attempt += 1
-                if attempt > BIND_RETRIES:
-                    raise NetError(str(error), error.exit_code) from None
-                pause = BIND_PAUSE * attempt
-                # Warn once; further attempts that fail in the same way add nothing.
-                priority = LOG_WARNING if attempt == 1 else LOG_DEBUG
-                self._log(priority, f"{error} Trying again, {BIND_RETRIES + 1 - attempt} times at most.")
-                gevent.sleep(pause)
-            except NetError:
-                self._close_sockets()
-                raise
-            except OSError as error:
-                self._close_sockets()
-                raise NetError(
-                    f"Cannot set up the sockets of transport {self.settings.transport} on"
-                    f" {self.settings.local_address}: {error.strerror} ({error.errno}).",
-                    ExitCode.FAILURE,
-                ) from None
+    def _open_or_close(self) -> list[socket.socket]:
+        try:
+            return self._open()
+        except NetError:
+            self._close_sockets()
+            raise
+        except OSError as error:
+            self._close_sockets()
+            raise NetError(
+                f"Cannot set up the sockets of transport {self.settings.transport} on"
+                f" {self.settings.local_address}: {error.strerror} ({error.errno}).",
+                ExitCode.FAILURE,
+            ) from None
 
     def _open(self) -> list[socket.socket]:
         s = self.settings
         link = find_interface(s.local_address, s.interface_name, s.interface_index)
         if link is None:
             if is_link_local(s.local_address):  # it cannot be bound without its interface
-                raise _NotYetError(no_such_address(s), ExitCode.FATAL_ERROR)
+                raise NotYetError(no_such_address(s), ExitCode.FATAL_ERROR)
             self._log(LOG_WARNING, f"{no_such_address(s)} This node is isolated until the address exists.")
             link = ABSENT
         elif not link.up:
@@ -207,25 +127,12 @@ class DatagramTransport(Datagrams, Transport):
         self.addresses = {nodeid: peer.raw for nodeid, peer in self._peers.items()}
         self.orders.clear()
 
-    def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """Apply a new nodelist and block_unlisted_ips. No other setting can change at run time."""
-        assert isinstance(settings, NetworkSettings)
-        before, members = self.settings.members, settings.members
-        self.settings = replace(
-            self.settings, members=members, block_unlisted_ips=settings.block_unlisted_ips
-        )
+    def _on_nodelist_changed(self) -> None:
         for source in (self.tokens, self.messages):
             if source is not None:
                 source.names.clear()  # accepted senders must be checked again
-        if self._security is not None:
-            self._security.reconfigure(self.settings)
         if self._link is not None:
             self._find_peers(self._link)
-        for nodeid in sorted(set(members) - set(before)):
-            self._log(LOG_NOTICE, f"Node {nodeid} at {members[nodeid]} has been added to the nodelist.")
-        for nodeid in sorted(set(before) - set(members)):
-            self._log(LOG_NOTICE, f"Node {nodeid} at {before[nodeid]} has been removed from the nodelist.")
-        return []
 
     def _socket(self) -> socket.socket:
         made = datagram_socket(self._family, self.settings.dscp << 2)
@@ -238,7 +145,7 @@ class DatagramTransport(Datagrams, Transport):
         except OSError as error:
             text = bind_failed(error, address, purpose)
             if error.errno in RETRYABLE_BIND_ERRORS:
-                raise _NotYetError(text, ExitCode.FAILURE) from None
+                raise NotYetError(text, ExitCode.FAILURE) from None
             raise NetError(text, ExitCode.FAILURE) from None
 
     def _close_sockets(self) -> None:
@@ -255,12 +162,7 @@ class DatagramTransport(Datagrams, Transport):
             watcher.close()
         self._watchers.clear()
         self._path_probes.close()
-        if self._own_wakeup is not None:
-            self._own_wakeup.stop()
-            self._own_wakeup.close()
-            self._own_wakeup = None
-        self.own_frames.clear()
-        self._on_ready = None
+        super().close()
         self._close_sockets()
 
     # Receiving
@@ -301,12 +203,6 @@ class DatagramTransport(Datagrams, Transport):
             names.clear()
         names[packed] = sender[0]
         return sender[0]
-
-    def apply_test_loss(self, frames: list[Received]) -> list[Received]:
-        assert self.test_loss is not None
-        kept = [received for received in frames if not self.test_loss.loses()]
-        self.stats.test_dropped += len(frames) - len(kept)
-        return kept
 
     def _oversized(self, sender: str) -> None:
         self.stats.rejected_oversized += 1
@@ -371,54 +267,12 @@ class DatagramTransport(Datagrams, Transport):
         if stats.continuous_send_failures > SEND_FAILURES_WARNED:
             self._reports.report("send failures", "", LOG_WARNING, FIREWALL)
 
-    def unicast_elsewhere(self, nodeid: int, frames: list[bytes]) -> None:
-        if nodeid == self.settings.nodeid:
-            self._queue_own(frames)
-        else:
-            self._unknown_node(nodeid, len(frames))
-
     def send_as_is(self, nodeid: int, datagram: bytes) -> None:
         peer = self._peers.get(nodeid)
         if peer is None:
             self._unknown_node(nodeid, 1)
         elif self._sockets:
             self.send_slow_path([datagram], peer.raw)
-
-    def _unknown_node(self, nodeid: int, count: int) -> None:
-        self.stats.unknown_nodes += count
-        self._reports.report(
-            "unknown node",
-            str(nodeid),
-            LOG_WARNING,
-            f"Cannot send the token to node {nodeid}: it is in the ring but not in the nodelist of this"
-            " node. Give all nodes the same nodelist.",
-        )
-
-    # Frames to this node itself
-
-    def _queue_own(self, frames: list[bytes]) -> None:
-        room = OWN_FRAMES_MAX - len(self.own_frames)
-        if len(frames) > room:
-            self.stats.send_dropped += len(frames) - room
-            self._reports.report(
-                "own frames",
-                "",
-                LOG_WARNING,
-                f"More than {OWN_FRAMES_MAX} frames to this node itself are waiting; some are dropped.",
-            )
-        self.own_frames += [(frame, self.settings.local_address) for frame in frames[:room]]
-        if self._on_ready is not None:
-            self._wake_up_for_own_frames()
-
-    def _wake_up_for_own_frames(self) -> None:
-        if self._own_wakeup is None:
-            self._own_wakeup = gevent.get_hub().loop.timer(OWN_FRAMES_PAUSE)
-        if not self._own_wakeup.active:
-            self._own_wakeup.start(self._own_frames_ready)
-
-    def _own_frames_ready(self) -> None:
-        if self._on_ready is not None and self.own_frames:
-            self._on_ready()
 
     # Watching the interface
 

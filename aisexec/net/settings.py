@@ -1,9 +1,11 @@
-"""The settings of the udp and udpu transports. Those of knet are in `aisexec.net.knet.settings`."""
+"""The settings of the udp, udpu and iba transports. Those of knet are in `aisexec.net.knet.settings`."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from typing import Literal
+
+from aisexec.net.rdma.limits import DATAGRAM_DEFAULT
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +26,7 @@ class Security:
 class NetworkSettings:
     """The addresses of this node and its peers, as numeric text, either all IPv4 or all IPv6."""
 
-    transport: Literal["knet", "udp", "udpu"]
+    transport: Literal["knet", "udp", "udpu", "iba"]
     nodeid: int
     local_address: str
     port: int = 5405
@@ -32,7 +34,7 @@ class NetworkSettings:
     ttl: int = 1
     """The TTL of multicast frames (udp only)."""
     mcast_address: str = ""
-    """The multicast group (udp only). It is not used with `broadcast`."""
+    """The multicast group. With udp it is not used with `broadcast`; with iba, "" selects unicast."""
     broadcast: bool = False
     """Whether to send to 255.255.255.255 instead of a multicast group (udp over IPv4 only)."""
     members: dict[int, str] = field(default_factory=dict)
@@ -46,3 +48,5 @@ class NetworkSettings:
     interface_index: int | None = None
     security: Security | None = None
     """The encryption settings, or None for an unencrypted cluster."""
+    mtu: int = DATAGRAM_DEFAULT
+    """The size of the longest datagram, if the port allows it (iba only)."""

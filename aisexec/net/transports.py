@@ -28,6 +28,10 @@ def create_transport(
         from aisexec.net.udp import UdpTransport
 
         return UdpTransport(settings, log, clock)
+    if settings.transport == "iba":
+        from aisexec.net.rdma.transport import RdmaTransport
+
+        return RdmaTransport(settings, log, clock)
     from aisexec.net.udpu import UdpuTransport
 
     return UdpuTransport(settings, log, clock)

@@ -23,7 +23,7 @@ from aisexec.services.base import Service
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log
@@ -73,8 +73,9 @@ class Node(Protocol):
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
     def call_when_token_passed(self) -> None: ...
+    def pace_sync(self) -> None: ...
     def decide_quorum(self, quorate: bool) -> None: ...
-    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None: ...
+    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None) -> None: ...
     def write_journal(
         self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
     ) -> None: ...
@@ -167,8 +168,8 @@ class ServiceContext:
     def reaches(self, nodeid: int) -> bool:
         return self._executive.totem.is_member_or_candidate(nodeid)
 
-    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
-        self._executive.read_configuration(done)
+    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None = None) -> None:
+        self._executive.read_configuration(done, task)
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
         self._executive.reconfigure(reconfiguration)
@@ -198,6 +199,9 @@ class ServiceContext:
 
     def event_at_once(self, client: int, *parts: Buffer) -> None:
         self._executive.emit(Event(client, parts))
+
+    def pace_sync(self) -> None:
+        self._executive.pace_sync()
 
     def event_to_all(self, clients: Sequence[int], *parts: Buffer) -> None:
         if clients:
@@ -235,6 +239,13 @@ class ServiceContext:
 
     def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
         self._executive.write_journal(next_step, done)
+
+    @property
+    def awaited_nodes(self) -> frozenset[int]:
+        return self._executive.totem.awaited_nodes
+
+    def stop_awaiting(self, off: Set[int]) -> None:
+        self._executive.totem.stop_awaiting(off, self._executive.now)
 
     def expect_exit(self, nodeid: int, by: str) -> None:
         self._executive.totem.expect_exit(nodeid, by)

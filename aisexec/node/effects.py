@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from aisexec.journal.steps import Step
+from aisexec.services.options import FileTask
 from aisexec.totem.types import Effect
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.layout import Buffer
@@ -59,6 +60,7 @@ class ReadConfiguration(NamedTuple):
     """Read and check the configuration file outside the event loop, then call `configuration_read`."""
 
     serial: int
+    task: FileTask | None = None
 
 
 class StoreExpectedVotes(NamedTuple):

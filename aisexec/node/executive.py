@@ -28,6 +28,7 @@ from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
 from aisexec.node.behind_barrier import BehindBarrier
 from aisexec.node.context import Buffers, ServiceContext
+from aisexec.node.early_consensus import GROUP_OFFERS, Offers
 from aisexec.node.effects import (
     CloseClient,
     Event,
@@ -52,11 +53,12 @@ from aisexec.services.cmap.engine import Cmap
 from aisexec.services.cpg.engine import Cpg
 from aisexec.services.cpg.joinlist import MCAST
 from aisexec.services.evs.engine import Evs
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine, NoMachine
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, Reconfiguration
+from aisexec.services.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.services.options import ExecutiveOptions as ExecutiveOptions
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.registry import make_services
@@ -136,6 +138,8 @@ class Executive(NodeState):
         self._requests: dict[int, Mapping[int, Request]] = {n: s.requests() for n, s in self.services.items()}
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
         self.sync = Sync(self, list(self.services.values()))
+        ledger = cast("Ledger | None", self.services.get(Ledger.id))
+        self._offers = Offers(self.totem, ledger, links, self.call_later)
         self.map.track("totem.", self._totem_key_changed, prefix=True)
         self.map.track("logging.", self._logging_key_changed, prefix=True)
         self._traffic = runtime_keys.Traffic()
@@ -144,6 +148,7 @@ class Executive(NodeState):
         )
         self.totem.set_sink(self.dispatch)
         self.core.take_loopback = self.dispatch.take_loopback
+        self.totem.core.on_ring_lost = self._on_ring_lost
         self._traffic.publish(
             self.map,
             self.services.values(),
@@ -323,11 +328,11 @@ class Executive(NodeState):
 
     # ------------------------------------------------------------- configuration at run time
 
-    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
+    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None = None) -> None:
         """Implements `Context.read_configuration`."""
         self._read_serial += 1
         self._pending_reads[self._read_serial] = done
-        self.emit(ReadConfiguration(self._read_serial))
+        self.emit(ReadConfiguration(self._read_serial, task))
 
     def configuration_read(self, serial: int, result: ConfigResult, now: float) -> None:
         """Pass on the result of a `ReadConfiguration` effect."""
@@ -348,7 +353,8 @@ class Executive(NodeState):
 
     def reconfigure(self, new: Reconfiguration) -> None:
         """Implements `Context.reconfigure`."""
-        old, self.options = self.options, replace(new.options, votequorum=self.options.votequorum)
+        old, quorum = self.options, self.options.quorum.reloaded(new.options.quorum)
+        self.options = replace(new.options, votequorum=old.votequorum, quorum=quorum)
         try:
             self.map.set("config.totemconfig_reload_in_progress", u8(1))
             self.map.set("config.reload_in_progress", u8(1))
@@ -382,6 +388,7 @@ class Executive(NodeState):
 
     def _take_settings(self, settings: Settings) -> None:
         self.totem.reconfigure(settings, self.now)
+        self._offers.update()
         self.admission.waiting_max = ADMISSION_VISITS * settings.max_messages
 
     def _force_gather(self) -> None:
@@ -553,6 +560,8 @@ class Executive(NodeState):
                 self.complain(nodeid, message)
         elif group == GROUP_SYNC:
             self.sync.deliver(nodeid, message)
+        elif group == GROUP_OFFERS:
+            self._offers.deliver(nodeid, message)
 
     def configuration(self, change: Configuration) -> None:
         """Pass on a configuration change that Totem delivers in total order."""
@@ -562,9 +571,14 @@ class Executive(NodeState):
             self.held = []
             self.multicasts.batch = None
         self._member_keys.changed(change.left, change.joined)
+        self._offers.on_configuration(change.ring_id.seq)
         for service in self.services.values():
             service.on_configuration(change)
         self.sync.configuration(change)
+
+    def _on_ring_lost(self) -> None:
+        for service in self.services.values():
+            service.on_ring_lost()
 
     def token_passed(self) -> None:
         """Let synchronisation and the services send, because the token has just visited this node."""
@@ -572,6 +586,10 @@ class Executive(NodeState):
         for service in self._senders:
             service.on_token_passed()
         self._ask_for_token()
+
+    def pace_sync(self) -> None:
+        """Implements `Context.pace_sync`."""
+        self.sync.is_paced = True
 
     def _ask_for_token(self) -> None:
         for service in self._senders:

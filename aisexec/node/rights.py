@@ -20,7 +20,9 @@ EVERYTHING: Final = None
 CHANGES_OF_MAP: Final = (CmapRequest.SET, CmapRequest.DELETE, CmapRequest.ADJUST_INT)
 
 LOOK: Final[Mapping[str, frozenset[int] | None]] = {
-    "amf": frozenset({AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.WHY, AmfRequest.WHAT_IF}),
+    "amf": frozenset(
+        {AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.WHY, AmfRequest.WHAT_IF, AmfRequest.HEALTH}
+    ),
     "cfg": frozenset(
         {
             CfgRequest.RING_STATUS_GET, CfgRequest.GET_NODE_ADDRS, CfgRequest.LOCAL_GET,

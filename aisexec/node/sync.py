@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Protocol
+from typing import Final, Protocol
 
 from aisexec.limits import SERVICES_COUNT_MAX, SYNC_SERVICES_MAX
 from aisexec.node._state import SyncState
@@ -26,7 +26,14 @@ from aisexec.services.messages import (
     ServiceBuild,
     SyncMessage,
 )
+from aisexec.services.timers import Alarm
 from aisexec.totem.types import Configuration, RingId
+
+PACED_STEP_INTERVAL: Final = 0.005
+"""Seconds between the steps of a service that waits for a client, such as the quorum device.
+
+The daemon has real-time priority, so a token that circulates without a pause would starve that client.
+"""
 
 
 class State(Enum):
@@ -48,6 +55,9 @@ class SyncHost(Protocol):
 
     def call_when_token_passed(self) -> None:
         """Arrange for `Sync.token_passed` to be called after the next token visit."""
+
+    def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
+        """Call `callback` after `delay` seconds."""
 
     def on_synchronised(self) -> None:
         """Handle the completion of synchronisation."""
@@ -76,6 +86,8 @@ class Sync(SyncState):
         self._members_by_service: dict[int, frozenset[int]] = {}
         self._state = State.IDLE
         self._ring_id: RingId | None = None
+        self._barrier = b""
+        """The barrier message of the current ring, which is the same for all members and services."""
         self._members: tuple[int, ...] = ()
         # For each service, the members that have been with us since it was last synchronised.
         self._trans: dict[int, tuple[int, ...]] = dict.fromkeys(self._own, ())
@@ -85,6 +97,9 @@ class Sync(SyncState):
         self._order: list[int] = []
         self._index = 0
         self._unsent: Callable[[], bool] | None = None
+        self.is_paced = False
+        """True if the current service waits for a client."""
+        self._pause: Alarm | None = None
 
     # Configurations.
 
@@ -113,6 +128,7 @@ class Sync(SyncState):
     def _begin(self, change: Configuration) -> None:
         self.running = True
         self._ring_id = change.ring_id
+        self._barrier = BARRIER.pack(Barrier(ExecHeader(SyncMessage.BARRIER, BARRIER.size), change.ring_id))
         self._members = change.members
         self._received = set()
         self.aisexec_members = self.serving = frozenset()
@@ -156,11 +172,15 @@ class Sync(SyncState):
         if len(message) < EXEC_HEADER.size:
             self._host.anomaly(nodeid, f"sync message of {len(message)} bytes")
             return
+        if message == self._barrier:  # a large ring delivers hundreds, so do not decode them
+            self._on_barrier(nodeid)
+            return
         kind = EXEC_HEADER.unpack(message).id
         if kind == SyncMessage.SERVICE_BUILD and len(message) >= SERVICE_BUILD.size:
             self._on_service_build(nodeid, SERVICE_BUILD.unpack(message))
         elif kind == SyncMessage.BARRIER and len(message) >= BARRIER.size:
-            self._on_barrier(nodeid, BARRIER.unpack(message))
+            if BARRIER.unpack(message).ring_id == self._ring_id:  # corosync does not clear the padding
+                self._on_barrier(nodeid)
         else:
             self._host.anomaly(nodeid, f"sync message {kind} of {len(message)} bytes")
 
@@ -187,10 +207,8 @@ class Sync(SyncState):
             self._order.sort()
             self._start(0)
 
-    def _on_barrier(self, nodeid: int, barrier: Barrier) -> None:
-        if self._state is not State.PROCESSING or barrier.ring_id != self._ring_id:
-            return
-        if not self._all_received(nodeid):
+    def _on_barrier(self, nodeid: int) -> None:
+        if self._state is not State.PROCESSING or not self._all_received(nodeid):
             return
         service = self._own.get(self._order[self._index])
         if service is not None:
@@ -213,15 +231,21 @@ class Sync(SyncState):
 
     def _start(self, index: int) -> None:
         self._state = State.PROCESSING
-        self._index = index
+        self._index, self.is_paced = index, False
         self._received = set()
         self._send(self._process)
 
     def token_passed(self) -> None:
         """Run one step for each token visit, so that no service holds up the token."""
         step, self._unsent = self._unsent, None
-        if step is not None and not step():
+        if step is None or step():
+            return
+        if not self.is_paced:
             self._send(step)
+            return
+        self._unsent = step
+        if self._pause is None or not self._pause.pending:
+            self._pause = self._host.call_later(PACED_STEP_INTERVAL, self._host.call_when_token_passed)
 
     def _send(self, step: Callable[[], bool]) -> None:
         """Run `step` after the next token visit, and again after each visit until it succeeds."""
@@ -251,7 +275,6 @@ class Sync(SyncState):
 
     def _send_barrier(self) -> bool:
         assert self._ring_id is not None
-        header = ExecHeader(SyncMessage.BARRIER, BARRIER.size)
-        sent = self._host.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
+        sent = self._host.multicast_sync(self._barrier)
         self.last_barrier_sent = sent and self._index + 1 == len(self._order)
         return sent

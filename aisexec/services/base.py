@@ -15,7 +15,7 @@ from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import Configuration, RingId
@@ -125,8 +125,11 @@ class Context(Protocol):
     def reaches(self, nodeid: int) -> bool:
         """Return True if frames from this node arrive here, whether or not it is a member."""
 
-    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
-        """Read and check the configuration file outside the event loop, and call `done` with the result."""
+    def read_configuration(self, done: Callable[[ConfigResult], None], task: FileTask | None = None) -> None:
+        """Read and check the configuration outside the event loop, and call `done` with the result.
+
+        Reads and their tasks are carried out one at a time, in order.
+        """
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
         """Apply a configuration to Totem, cmap, all services and finally the driver."""
@@ -162,6 +165,9 @@ class Context(Protocol):
     def event_at_once(self, client: int, *parts: Buffer) -> None:
         """Send an event without waiting for synchronisation to complete."""
 
+    def pace_sync(self) -> None:
+        """Pause between the remaining steps of this service's synchronisation, which waits for a client."""
+
     def event_to_all(self, clients: Sequence[int], *parts: Buffer) -> None:
         """Send the same event to several clients."""
 
@@ -195,6 +201,16 @@ class Context(Protocol):
         `next_step` is called after all received messages have been delivered, so that they share one commit.
         If it returns None, `done` is not called. Only one step is in flight at a time. `machine.journal()`
         returns what the files held at startup.
+        """
+
+    @property
+    def awaited_nodes(self) -> frozenset[int]:
+        """The nodes for which Totem's consensus timeout is waiting. Empty unless a ring is being formed."""
+
+    def stop_awaiting(self, off: Set[int]) -> None:
+        """Let Totem form the next ring at once if all `awaited_nodes` are among these powered-off nodes.
+
+        Do not call this from a method that Totem calls, such as a message handler.
         """
 
     def expect_exit(self, nodeid: int, by: str) -> None:
@@ -309,6 +325,9 @@ class Service:
     def on_definitions_changed(self) -> None:
         """Handle a change of `options.amf` that the definitions service has made."""
 
+    def on_ring_lost(self) -> None:
+        """Handle the start of a membership change. The next configuration may be seconds away."""
+
     def on_configuration(self, change: Configuration) -> None:
         """Handle a transitional or regular configuration, at its place in the total order."""
 
@@ -333,6 +352,11 @@ class Service:
     def is_stopping_processes(self) -> bool:
         """True after `leaving` until the service has stopped its processes and announced that."""
         return False
+
+    @property
+    def stop_timeout(self) -> float:
+        """The seconds that the configuration allows for stopping the service's remaining processes."""
+        return 0.0
 
     # Synchronisation: see aisexec.node.sync.
 

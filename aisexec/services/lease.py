@@ -27,6 +27,9 @@ STAGGER, STAGGER_SLOTS = RENEWAL / 32, 8
 The token rotation caused by the first node's renewal then renews the leases of all.
 """
 
+PAUSE_MIN: Final = 0.5
+"""A renewal that is this many seconds late shows that the daemon or its machine was paused."""
+
 _MICROSECOND = 1e-6
 
 
@@ -70,6 +73,9 @@ class Lease:
         self._since = 0.0
         """Start of the lease: the time of the last token rotation that counts."""
         self._valid = False
+        self.resumed_at = float("-inf")
+        """The end of the latest pause that has delayed a renewal."""
+        self._due_at = 0.0
         self._interval = RENEWAL + context.nodeid % STAGGER_SLOTS * STAGGER
 
     @property
@@ -121,11 +127,18 @@ class Lease:
         self._on_extended(now + left)
         pause = self._since + self._interval - now
         if pause <= 0:
-            self._renew(int(now / _MICROSECOND))
+            self.request_renewal()
             pause = self._interval
+        self._due_at = now + min(left, pause)
         self._alarm = self._context.call_later(min(left, pause), self._on_timer)
 
+    def request_renewal(self) -> None:
+        """Multicast a renewal, which extends the lease when it is delivered."""
+        self._renew(int(self._context.now / _MICROSECOND))
+
     def _on_timer(self) -> None:
+        if self._context.now - self._due_at > PAUSE_MIN:
+            self.resumed_at = self._context.now
         if self._is_needed():
             self._renew_or_expire()
 

@@ -42,6 +42,9 @@ class Links(Protocol):
     def nodeids(self) -> Sequence[int]:
         """Return the ids of all nodes in the nodelist, in order."""
 
+    def retry_unreachable(self, interval: float | None) -> None:
+        """Ping a node to which no link is up at least this often. None restores the configured interval."""
+
     def expect_key(self, crypto: object) -> None:
         """Accept packets encrypted as `crypto` specifies, because peers may apply a reload before we do."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from aisexec.journal.steps import EMPTY, Stored
@@ -18,6 +18,11 @@ class Memory(NamedTuple):
 
 class Watchdog(Protocol):
     """An open watchdog device. It resets the machine unless keep_alive() is called within its timeout."""
+
+    keep_alive_failures: int
+    """The number of keepalives that the device has refused."""
+    may_disarm: Callable[[], bool]
+    """Asked when the daemon exits cleanly. If it returns False, the watchdog resets the machine."""
 
     @property
     def identity(self) -> str:
@@ -59,6 +64,10 @@ class Machine(Protocol):
         """Return True if the last `store` of this file has reached the disk."""
 
     @property
+    def has_earlier_guard(self) -> bool:
+        """True if the guard of an earlier daemon may have kept something running until this one started."""
+
+    @property
     def has_new_disk(self) -> bool:
         """True unless a missing ledger file means that the node has just been upgraded from 1.3.4."""
 
@@ -96,7 +105,7 @@ class NoMachine:
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
         self.agent_environment: Mapping[str, str] = {}
-        self.is_restarting = self.has_new_disk = False
+        self.is_restarting = self.has_new_disk = self.has_earlier_guard = False
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:

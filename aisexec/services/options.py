@@ -5,12 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.icmap import Value
 from aisexec.services.amf.model import NOTHING, Cluster
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.settings import Settings
+
+COROSYNC_CONF: Final = "corosync.conf"
+AMF_CONF: Final = "amf.conf"
+FILE_NAMES: Final = (COROSYNC_CONF, AMF_CONF)
+"""The names by which nodes refer to the configuration files, whatever their paths."""
 
 
 class Right(StrEnum):
@@ -50,6 +55,12 @@ class ExecutiveOptions:
     """The link encryption settings, if they can change at run time. Services only compare them."""
     authenticated: bool = False
     """True if packets are authenticated, so that only a holder of the key can send messages to the ring."""
+    encrypted: bool = False
+    """True if packets are encrypted as well as authenticated."""
+    path: str = ""
+    """The absolute path of corosync.conf."""
+    files: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The text of each of `FILE_NAMES` that existed when this configuration was read."""
     names: Mapping[int, str] = field(default_factory=dict)
     """The names of the nodes that have one in the nodelist, by node id."""
     keys: Mapping[str, Value] = field(default_factory=dict)
@@ -85,6 +96,24 @@ class Reconfiguration:
     """Settings for files, sockets and logging. They are opaque here and go back to the event loop."""
     compared: Mapping[str, Setting] = field(default_factory=dict)
     """The settings that must be equal on all nodes, by name."""
+    warnings: tuple[str, ...] = ()
+    """The warnings about the files, and the changed keys that need a restart or have no effect."""
+    changes: tuple[str, ...] = ()
+    """The changed keys of corosync.conf that take effect at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileTask:
+    """Asks to read the configuration with some files replaced, and perhaps to install those files."""
+
+    files: Mapping[str, str | None] = field(repr=False)
+    """The new text of each file, by name. None removes the file."""
+    strict: tuple[str, ...] = ()
+    """The files in which a program, unit or user that this node lacks is an error."""
+    installs: bool = False
+    """True to write the files if the daemon could start with them. False only tests that there is room."""
+    previous: Mapping[str, str | None] = field(default_factory=dict, repr=False)
+    """The text that each installed file is expected to replace."""
 
 
 class ConfigResult(NamedTuple):
@@ -93,3 +122,5 @@ class ConfigResult(NamedTuple):
     errors: tuple[str, ...]
     """One message for each error, with its file, line and suggested fix."""
     reconfiguration: Reconfiguration | None
+    is_installed: bool = False
+    """True if the files of a `FileTask` have reached the disk."""

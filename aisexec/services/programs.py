@@ -9,18 +9,24 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
+from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Clean as Clean
 from aisexec_guard.protocol import Ended as Ended
 from aisexec_guard.protocol import Held as Held
 from aisexec_guard.protocol import Mounted as Mounted
+from aisexec_guard.protocol import Notification as Notification
 from aisexec_guard.protocol import Ran as Ran
 from aisexec_guard.protocol import Started as Started
+from aisexec_guard.protocol import StopFailed as StopFailed
 from aisexec_guard.protocol import Stopped as Stopped
 from aisexec_guard.protocol import Watched as Watched
+
+DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
+"""The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""
 
 
 class Command(NamedTuple):
@@ -63,7 +69,7 @@ class Resumed(NamedTuple):
     held: tuple[Held, ...]
 
 
-ProgramEvent = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | Resumed
+ProgramEvent = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed
 
 
 def describe_exit(event: Ended | Ran) -> str:
@@ -108,8 +114,13 @@ class Programs(Protocol):
         An older guard, which can outlive an upgrade, sends no event.
         """
 
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        """Watch `device`, or else the device on the network of `address`. It is assumed to work, and
+        `Watched` reports each change. An older guard sends no event.
+        """
+
     def unwatch(self, number: int) -> None:
-        """Cancel the `watch` or `watch_unit` request with this number."""
+        """Cancel the `watch`, `watch_unit` or `watch_link` request with this number."""
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
         """Add a virtual IP such as 192.0.2.10/24. `Addressed` follows.
@@ -137,7 +148,15 @@ class Programs(Protocol):
     def lease(self, until: float, *, outlives: bool = False) -> None:
         """Let components run until `until`. After that the guard stops them itself and sends `Clean`.
 
+        An agent's stop action gets its timeout. If it fails, `StopFailed` comes instead, after each attempt.
         With `outlives`, kept components keep running even if the daemon exits.
+        """
+
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
+        """Have a lease that expires within `seconds` after a pause of the machine only freeze components.
+
+        The next `lease` thaws them, and 0 stops them. Only with `is_fenced` does this apply to a node with
+        mounts, systemd units or agents, which cannot be frozen.
         """
 
     def leave_running(self) -> None:
@@ -162,6 +181,9 @@ class NoPrograms:
     def watch_unit(self, number: int, component: str, unit: str) -> None:
         pass
 
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        pass
+
     def unwatch(self, number: int) -> None:
         pass
 
@@ -184,6 +206,9 @@ class NoPrograms:
         pass
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
+        pass
+
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
         pass
 
     def leave_running(self) -> None:

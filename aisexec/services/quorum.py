@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import ClassVar
+from collections.abc import Callable, Mapping, Sequence, Set
+from typing import ClassVar, NamedTuple
 
 from aisexec.services.base import Client, Context, Request, Service
 from aisexec.services.calls import request_table
@@ -34,6 +34,13 @@ LINE_WIDTH = 63
 """
 
 
+class Forecast(NamedTuple):
+    """What the quorum provider would decide for some of the members, if the others failed."""
+
+    quorate: bool
+    by_tie_breaker: bool = False
+
+
 class Quorum(Service):
     """Reports membership and quorum to clients. Without a quorum provider, a node is always quorate."""
 
@@ -49,6 +56,8 @@ class Quorum(Service):
         self.quorate = not provider
         self.members: tuple[int, ...] = ()
         """The members that the quorum provider last reported."""
+        self.forecast: Callable[[Set[int]], Forecast] = lambda survivors: Forecast(quorate=True)
+        """Predicts the quorum of these members. The quorum provider sets it."""
         self._ring_id = RingId(0, 0)
         self._old_members: tuple[int, ...] = ()
         self._sync_members: tuple[int, ...] = ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from aisexec.services.alerts.engine import Alerts
 from aisexec.services.amf.engine import Amf
 from aisexec.services.base import Context, Service
 from aisexec.services.cfg.engine import Cfg
@@ -12,6 +13,7 @@ from aisexec.services.clm.engine import Clm
 from aisexec.services.cmap.engine import Cmap
 from aisexec.services.cpg.engine import Cpg
 from aisexec.services.definitions.engine import Definitions
+from aisexec.services.distribution.engine import Distribution
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evs.engine import Evs
 from aisexec.services.evt.engine import Evt
@@ -44,6 +46,8 @@ SERVICES: tuple[type[Service], ...] = (
     Lck,
     Msg,
     Amf,
+    Alerts,
+    Distribution,
     VoteQuorum,
 )
 """The services in the order in which they get each event. Each comes after those that it uses."""

@@ -62,8 +62,15 @@ OURS = 0
 RELOAD_ERROR = "config.reload_error_message"
 """The cmap key that says why the last reload failed on this node, as in corosync 3.1.9 and later."""
 
+RELOAD_WARNINGS = "runtime.aisexec.reload_warnings"
+"""The cmap key with all members' warnings about the last reload that this node requested, one on each line.
+"""
+
 ERROR_SIZE_MAX = 1000
 """Maximum length of the text in RELOAD_ERROR, in characters."""
+
+WARNINGS_SIZE_MAX = 8000
+"""Maximum length of the text in RELOAD_WARNINGS, in bytes."""
 
 NOT_IN_USE = (
     "corosync.conf was reloaded, but the new amf.conf is not in use, because this node has no quorum or the"
@@ -96,6 +103,8 @@ class Round:
     """The aisexec members that have not yet reported on their files."""
     summaries: dict[int, Summary] = field(default_factory=dict)
     """The summaries of the members whose files are valid. Older releases send none."""
+    warnings: dict[int, list[str]] = field(default_factory=dict)
+    """The warnings of the other members. Older releases send none."""
     ordered: bool = False
     applied: bool = False
     """True once the reload has been delivered. Its amf.conf may still be waiting for the members' votes."""
@@ -213,8 +222,8 @@ class Reload(Service):
         if nodeid not in ours.waiting:
             return
         ours.waiting.discard(nodeid)
+        lines = verdict.text.split(b"\0")[0].decode("utf-8", "replace").splitlines()
         if verdict.errors:
-            lines = verdict.text.split(b"\0")[0].decode("utf-8", "replace").splitlines()
             for line in lines[:RELOAD_ERRORS_LOGGED_MAX]:
                 self.context.log(LOG_ERR, f"Node {nodeid}: {line}")
             publish_error(self.context.map, [f"Node {nodeid}: {line}" for line in lines[:1]])
@@ -225,6 +234,7 @@ class Reload(Service):
             )
             self._refuse(CsError.INVALID_PARAM)
             return
+        ours.warnings[nodeid] = lines
         if summary := unpack_summary(message[RELOAD_VERDICT.size :]):
             ours.summaries[nodeid] = summary
         if not ours.waiting:
@@ -262,7 +272,25 @@ class Reload(Service):
         if self._definitions is not None and not self._definitions.is_file_in_use:
             self.context.log(LOG_WARNING, NOT_IN_USE)
             publish_error(self.context.map, [NOT_IN_USE])
+        self._publish_warnings()
         self._end(CsError.OK)
+
+    def _publish_warnings(self) -> None:
+        """Publish each warning once, with the names of the nodes that have it."""
+        context, ours = self.context, self._round
+        assert ours is not None
+        good = ours.result.reconfiguration if ours.result is not None else None
+        assert good is not None
+        nodes: dict[str, list[str]] = {}
+        by_node = {**ours.warnings, context.nodeid: list(good.warnings)}
+        for nodeid, lines in sorted(by_node.items()):
+            for line in lines:
+                nodes.setdefault(line, []).append(context.options.names.get(nodeid, f"node {nodeid}"))
+        if nodes:
+            lines = [f"{', '.join(names)}: {line}" for line, names in nodes.items()]
+            context.map.set(RELOAD_WARNINGS, text(_fitting(lines, WARNINGS_SIZE_MAX).decode()))
+        elif RELOAD_WARNINGS in context.map:
+            context.map.delete(RELOAD_WARNINGS)
 
     def _on_timeout(self, ours: Round) -> None:
         if self._round is not ours:
@@ -321,6 +349,8 @@ class Reload(Service):
         text = "\n".join(result.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
         count = 0 if result.reconfiguration is not None else max(1, len(result.errors))
         good = result.reconfiguration
+        if good is not None:
+            text = _fitting(good.warnings, RELOAD_TEXT_MAX - 1)
         summary = pack_summary(summarise(good)) if good is not None and self._compares else b""
         header = self.header(VERDICT, RELOAD_VERDICT.size + len(summary))
         verdict = ReloadVerdict(header, requester, number, count, text)
@@ -464,6 +494,19 @@ class Reload(Service):
             if not self.context.multicast([message]):
                 return
             del self._unsent[about]
+
+
+def _fitting(warnings: Sequence[str], size: int) -> bytes:
+    """Return as many whole lines as fit into `size` bytes, followed by the number of the others."""
+    lines: list[bytes] = []
+    for warning in warnings:
+        line = warning.replace("\0", " ").encode("utf-8", "backslashreplace")
+        more = f"{len(warnings) - len(lines)} more warnings are in the log".encode()
+        size -= len(line) + 1
+        if size < len(more):
+            return b"\n".join([*lines, more])
+        lines.append(line)
+    return b"\n".join(lines)
 
 
 def _errors(count: int) -> str:

@@ -213,6 +213,12 @@ class Connectivity:
         if nodeid in self._left_out:
             self._count_evidence(self._short_rings, nodeid, now)
 
+    def on_broken_link(self, unreachable: Iterable[int], now: float) -> None:
+        """Suspect the links at once, and do not wait for the nodes whose frames reach only other nodes."""
+        if now >= self._paused_until:
+            self.suspected = True
+            self.silent.update(unreachable)
+
     def _count_evidence(self, tally: Tally, nodeid: int, now: float) -> None:
         if tally.note(nodeid, now, EVIDENCE_ATTEMPTS * self.attempt) and now >= self._paused_until:
             self.suspected = True

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
+
 from aisexec.totem.commit import create_commit_token, enter_commit
 from aisexec.totem.core import Core, GatherReason, State
 from aisexec.totem.gather import add_failed, add_proc, enter_gather
@@ -88,6 +90,28 @@ def _learn(core: Core, join: Join) -> bool:
             add_failed(core, nodeid)
         core.change_report.on_reported_failed(join.system_from, join.failed)
     return known != (len(core.proc), len(core.failed))
+
+
+def awaited_nodes(core: Core) -> frozenset[int]:
+    """Return the nodes that the consensus timeout would declare failed if it expired now."""
+    if core.state is not State.GATHER or core.connectivity.probe is not None:
+        return frozenset()
+    return frozenset(core.believed_alive()) - core.consensus
+
+
+def stop_awaiting(core: Core, off: Set[int]) -> None:
+    """Let the consensus timeout expire now if it waits only for nodes that are powered off.
+
+    Declaring only some of the awaited nodes failed would restart the timeout for the others, and the new ring
+    would come too late for the members' leases. The token timeout must have passed in any case, because
+    `Totem.is_up_to_date` relies on that on a node that is wrongly reported off.
+    """
+    awaited = awaited_nodes(core)
+    if awaited and awaited <= off and core.now - core.ring_ended_at >= core.settings.token:
+        for nodeid in sorted(awaited):
+            core.change_report.on_powered_off(nodeid)
+            add_failed(core, nodeid)
+        enter_gather(core, GatherReason.CONSENSUS_TIMEOUT)
 
 
 def consensus_timeout(core: Core) -> None:

@@ -7,6 +7,7 @@ and token_visit. They change this state and append effects. None reads a clock, 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from enum import Enum
 from typing import Protocol
 
@@ -15,6 +16,7 @@ from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._state import CoreState
 from aisexec.totem.anomalies import Anomalies
 from aisexec.totem.connectivity import Connectivity
+from aisexec.totem.failure_detector import FailureDetector
 from aisexec.totem.interrupted import InterruptedMessage
 from aisexec.totem.limits import OWN_FRAMES_MAX, RESEND_MIN
 from aisexec.totem.membership_report import MembershipReport
@@ -97,6 +99,11 @@ class Core(CoreState):
         self.stats = Stats()
         self.anomalies = Anomalies(self.stats)
         self.connectivity = Connectivity(nodeid, settings, self.stats)
+        self.detector: FailureDetector | None = None
+        """The evidence for early consensus, from when all members have agreed to it until the next ring."""
+        self.detector_due_at = 0.0
+        self.configured_hold = settings.hold
+        """The hold time of the configuration. `settings` has a shorter one while there is a detector."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
 
@@ -120,6 +127,8 @@ class Core(CoreState):
         self.new_memb: tuple[int, ...] = ()
         self.leavers: set[int] = set()
         self.failed_to_recv = False
+        self.on_ring_lost: Callable[[], None] = lambda: None
+        """Called on the transition from OPERATIONAL to GATHER. It must not call back into the protocol."""
 
     def _init_queues(self) -> None:
         self.regular_q = SortQueue()

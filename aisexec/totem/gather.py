@@ -42,6 +42,9 @@ def enter_gather(core: Core, reason: GatherReason) -> None:
         core.ring_ended_at, core.last_rotation_at = core.last_token_at, core.rotation_began_at
         trigger = _TRIGGERS.get(reason, Trigger.JOIN)
         core.change_report.on_ring_lost(trigger, core.last_token_at, core.settings.token / 2, core.now)
+        core.on_ring_lost()
+    if core.detector is not None and core.detector.has_broken_link(core.now):
+        connectivity.on_broken_link(core.detector.heard_only_by_others(core.now), core.now)
     if not core.failed_to_recv and connectivity.start_probe_round({*core.proc, *core.memb}, core.now):
         core.proc, core.failed = [], []
     probe = connectivity.probe

@@ -31,6 +31,7 @@ class Reason(Enum):
 
     KILLED = "killed by order of {by}"
     LEFT = "left cleanly"
+    POWERED_OFF = "no response, and its fence device reports it off"
     MARKED_US_FAILED = "it declared this node failed: network partition or one-way link"
     SILENT = "no response{within}: crashed, stopped or unreachable"
     NO_CONSENSUS = "reachable, but no consensus{within}: partial connectivity"
@@ -125,6 +126,10 @@ class MembershipReport:
         for nodeid in nodes:
             reason = Reason.NO_CONSENSUS if nodeid in heard else Reason.SILENT
             self._note(nodeid, reason, reason.value.format(within=f" within {waited:.2f} s"))
+
+    def on_powered_off(self, nodeid: int) -> None:
+        """Record that this node has stopped waiting for a node that is reported off."""
+        self._note(nodeid, Reason.POWERED_OFF, Reason.POWERED_OFF.value)
 
     def on_excluded(self, nodes: Iterable[int], silent: Collection[int]) -> None:
         """Record that a probe round excluded `nodes`. No frames came from those in `silent`."""

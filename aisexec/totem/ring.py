@@ -6,15 +6,15 @@ through `receive`, `handle_timer` and `start`, and `take_effects` returns the re
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from dataclasses import replace
 from enum import Enum, auto
 
 from aisexec.totem import _reception as reception
-from aisexec.totem import wire
+from aisexec.totem import early_consensus, wire
 from aisexec.totem._visit import reclaim_token, send_early, token_arrived
 from aisexec.totem.commit import acceptable, complete, enter_commit
-from aisexec.totem.consensus import consensus_timeout, ignored_in_operational, process_join
+from aisexec.totem.consensus import consensus_timeout, ignored_in_operational, process_join, stop_awaiting
 from aisexec.totem.core import Core, GatherReason, RingUser, State
 from aisexec.totem.gather import add_proc, enter_gather, schedule_join, send_join, send_leave
 from aisexec.totem.limits import (
@@ -54,6 +54,7 @@ class Input(Enum):
     JOIN = auto()
     COMMIT_TOKEN = auto()
     HOLD_CANCEL = auto()
+    ALIVE = auto()
     TOKEN_TIMEOUT = auto()
     TOKEN_RETRANSMIT_TIMEOUT = auto()
     HOLD_TIMEOUT = auto()
@@ -95,6 +96,10 @@ class Ring:
         old = core.settings
         new = replace(settings, net_mtu=old.net_mtu, own_mtu=old.own_mtu)
         core.settings = core.connectivity.settings = new
+        core.configured_hold = new.hold
+        if new.token != old.token or not new.early_consensus:
+            early_consensus.stop(core)
+        early_consensus.shorten_hold(core)
         if core.timers.running(Timer.PAUSE) and now - core.last_pause_check <= old.token / 2:
             core.restart_pause_check()  # the old check interval must not count as a pause
         if core.state is State.OPERATIONAL and core.timers.running(Timer.TOKEN) and new.token != old.token:
@@ -164,6 +169,16 @@ class Ring:
         self.core.busy = True
         try:
             _on_token_timeout(self.core)
+            self._handle_own_frames()
+        finally:
+            self.core.busy = False
+
+    def stop_awaiting(self, off: Set[int], now: float) -> None:
+        """See `consensus.stop_awaiting`."""
+        self.core.now = now
+        self.core.busy = True
+        try:
+            stop_awaiting(self.core, off)
             self._handle_own_frames()
         finally:
             self.core.busy = False
@@ -338,6 +353,8 @@ def _on_join(core: Core, frame: bytes, sender: str) -> None:
     connectivity = core.connectivity
     if join.system_from != core.me:
         connectivity.heard(join.system_from, core.now)
+        if core.detector is not None:
+            core.detector.on_join(join.system_from, core.now)
         if join.failed and not join.leave:
             connectivity.on_join_with_failures(core.now)
     if core.state is State.OPERATIONAL:
@@ -416,6 +433,14 @@ def _on_hold_cancel(core: Core, frame: bytes, sender: str) -> None:
         _on_token_retransmit_timeout(core)
     elif core.wide and core.hold_cancels > 1:
         core.resend_token()  # it may have been lost on its way to the representative
+
+
+def _on_alive(core: Core, frame: bytes, sender: str) -> None:
+    alive = wire.read_alive(frame)
+    if dispatch(core, Input.ALIVE) and not (
+        core.detector is not None and alive.nodeid != core.me and core.detector.on_alive(alive, core.now)
+    ):
+        core.stats.dropped["ALIVE of another ring"] += 1
 
 
 # Timers.
@@ -561,6 +586,7 @@ TABLE: frozenset[tuple[State, Input]] = frozenset(
         Input.JOIN: _ALL,
         Input.COMMIT_TOKEN: (State.GATHER, State.COMMIT, State.RECOVERY),
         Input.HOLD_CANCEL: _ALL,
+        Input.ALIVE: _ALL,
         Input.TOKEN_TIMEOUT: _ALL,
         Input.TOKEN_RETRANSMIT_TIMEOUT: (State.OPERATIONAL, State.COMMIT, State.RECOVERY),
         Input.HOLD_TIMEOUT: _RING_UP,
@@ -579,6 +605,7 @@ _FRAMES: dict[FrameType, Callable[[Core, bytes, str], None]] = {
     FrameType.JOIN: _on_join,
     FrameType.COMMIT_TOKEN: _on_commit_token,
     FrameType.HOLD_CANCEL: _on_hold_cancel,
+    FrameType.ALIVE: _on_alive,
 }
 
 _TIMERS: dict[Timer, Callable[[Core], None]] = {
@@ -594,5 +621,6 @@ _TIMERS: dict[Timer, Callable[[Core], None]] = {
     Timer.PAUSE: _on_pause_check,
     Timer.DOWNCHECK: _on_downcheck,
     Timer.RETRANSMITS: _on_retransmit_report,
+    Timer.ALIVE: early_consensus.on_timer,
 }
 

@@ -39,6 +39,8 @@ class Settings:
     cancel_token_hold_on_retransmit: bool = False
     accelerated_window: int = 0
     """How many of a visit's messages are sent after the token, whose seq already counts them."""
+    early_consensus: bool = False
+    """Whether this node offers to drop silent members without waiting for the consensus timeout."""
 
     @property
     def packet_size(self) -> int:

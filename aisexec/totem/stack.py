@@ -7,10 +7,12 @@ input and returns effects.
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
+from aisexec.totem import early_consensus
 from aisexec.totem._mailbox import Mailbox
 from aisexec.totem.assembly import Assembly, Sink
+from aisexec.totem.consensus import awaited_nodes
 from aisexec.totem.core import State
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX as EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.limits import GROUP_ROOM as GROUP_ROOM
@@ -22,6 +24,7 @@ from aisexec.totem.stats import Stats
 from aisexec.totem.types import Configuration, Effect, RingId, Upper
 
 _U16 = struct.Struct("<H")
+_ONE_GROUP = b"\x01\x00"
 
 
 class Totem:
@@ -77,6 +80,17 @@ class Totem:
         """Form a new membership, as if the token had been lost."""
         self.ring.force_gather(now)
 
+    def stop_awaiting(self, off: Set[int], now: float) -> None:
+        """Form the next ring without waiting for consensus, if only these powered-off nodes are missing."""
+        self.ring.stop_awaiting(off, now)
+
+    def use_early_consensus(self, is_agreed: bool) -> None:
+        """Switch early consensus on or off for the installed ring. Every ring begins without it."""
+        if is_agreed:
+            early_consensus.start(self.core)
+        else:
+            early_consensus.stop(self.core)
+
     def leave(self, now: float) -> None:
         """Multicast a leave message."""
         self.ring.leave(now)
@@ -100,6 +114,11 @@ class Totem:
     @property
     def ring_id(self) -> RingId:
         return self.core.ring_id
+
+    @property
+    def awaited_nodes(self) -> frozenset[int]:
+        """The nodes that have not yet agreed on the ring that is being formed."""
+        return awaited_nodes(self.core)
 
     def expect_exit(self, nodeid: int, by: str) -> None:
         """Record, for the membership report, that `by` has told node `nodeid` to exit immediately."""
@@ -238,6 +257,7 @@ class Totem:
 
     def configuration(self, change: Configuration) -> None:
         if change.transitional:
+            early_consensus.stop(self.core)
             # Keep their fragments for now: the rest may be among the old ring's last messages.
             self._left = change.left
             self._packer.flush()
@@ -270,6 +290,9 @@ class Totem:
     def _message(self, nodeid: int, message: bytes) -> None:
         """Parse the group names at the start of a message and deliver it to each group."""
         size = len(message)
+        if message[:2] == _ONE_GROUP and size >= 4 and (end := 4 + (message[2] | message[3] << 8)) <= size:
+            self._upper.deliver(message[4:end], nodeid, message[end:])
+            return
         try:
             (count,) = _U16.unpack_from(message)
             offset = LENGTH_SIZE * (count + 1)

@@ -25,5 +25,7 @@ class Timer(Enum):
     DOWNCHECK = "downcheck"
     RETRANSMITS = "retransmits"
     """The timer for the next retransmission report."""
+    ALIVE = "alive"
+    """The timer of the failure detector (early_consensus.py)."""
 
     __hash__ = object.__hash__  # members are singletons, and Enum.__hash__ is slow Python code

@@ -29,6 +29,11 @@ class FrameType(IntEnum):
     JOIN = 3
     COMMIT_TOKEN = 4
     HOLD_CANCEL = 5
+    ALIVE = 64
+    """Only aisexec has this type. The gap leaves room for corosync to add types."""
+
+
+_FRAME_TYPES: Final = {kind.value: kind for kind in FrameType}
 
 
 class Encapsulated(IntEnum):
@@ -142,6 +147,26 @@ class HoldCancelFrame(NamedTuple):
 HOLD_CANCEL = Layout(HoldCancelFrame)
 
 
+class AliveFixed(NamedTuple):
+    """An ALIVE without its list of ages."""
+
+    header: Annotated[Header, Nested(HEADER)]
+    ring_id: Annotated[RingId, Nested(RING_ID)]
+    flags: U16
+    age_entries: U16
+
+
+ALIVE = Layout(AliveFixed)
+
+SEES_BROKEN_LINK: Final = 1
+"""The only flag of an ALIVE."""
+
+AGES_PER_TOKEN: Final = 1000
+"""An ALIVE counts time in thousandths of the token timeout."""
+
+AGE_MAX: Final = 0xFFFF
+
+
 class CommitTokenFixed(NamedTuple):
     """The commit token without its member lists."""
 
@@ -236,6 +261,21 @@ class Join(NamedTuple):
         return JOIN.pack(fixed) + lists
 
 
+class Alive(NamedTuple):
+    """A member's sign of life while the token is overdue (docs/protocol/early-consensus.md)."""
+
+    nodeid: int
+    ring_id: RingId
+    sees_broken_link: bool
+    ages: tuple[int, ...]
+    """For each member in ring order, the time since the sender last had the token or a frame from it."""
+
+    def pack(self) -> bytes:
+        flags, count = SEES_BROKEN_LINK * self.sees_broken_link, len(self.ages)
+        fixed = AliveFixed(header(FrameType.ALIVE, self.nodeid), self.ring_id, flags, count)
+        return ALIVE.pack(fixed) + struct.pack(f"<{count}H", *self.ages)
+
+
 class CommitToken(NamedTuple):
     """The token that collects and spreads the members' old-ring state."""
 
@@ -276,9 +316,9 @@ def check_header(frame: bytes) -> FrameType:
         raise FrameError(kind, text)
     if frame[2] != VERSION:
         raise FrameError("version", f"protocol version {frame[2]}, this node uses {VERSION}")
-    if frame[3] > FrameType.HOLD_CANCEL:
+    if frame[3] not in _FRAME_TYPES:
         raise FrameError("type", f"message type {frame[3]} is unknown")
-    return FrameType(frame[3])
+    return _FRAME_TYPES[frame[3]]
 
 
 def _need(frame: bytes, size: int, what: str) -> None:
@@ -333,6 +373,17 @@ def read_merge_detect(frame: bytes) -> MergeDetectFrame:
 def read_hold_cancel(frame: bytes) -> HoldCancelFrame:
     _need(frame, HOLD_CANCEL.size, "hold cancel")
     return HOLD_CANCEL.unpack(frame)
+
+
+def read_alive(frame: bytes) -> Alive:
+    _need(frame, ALIVE.size, "alive")
+    fixed = ALIVE.unpack(frame)
+    count = fixed.age_entries
+    if count > PROCESSOR_COUNT_MAX:
+        raise FrameError("limit", f"alive with {count} processors, limit {PROCESSOR_COUNT_MAX}")
+    _need(frame, ALIVE.size + 2 * count, "alive")
+    ages = struct.unpack_from(f"<{count}H", frame, ALIVE.size)
+    return Alive(fixed.header.nodeid, fixed.ring_id, bool(fixed.flags & SEES_BROKEN_LINK), ages)
 
 
 def read_commit_token(frame: bytes) -> CommitToken:

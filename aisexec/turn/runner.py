@@ -15,7 +15,7 @@ from aisexec.net._transport import FrameTransport
 from aisexec.net.limits import TURN_MAX
 from aisexec.node.effects import ExecutiveEffect
 from aisexec.node.executive import Executive
-from aisexec.node.leaving import LEAVE_POLL, PROGRAMS_END_TIMEOUT, Leaving
+from aisexec.node.leaving import LEAVE_POLL, Leaving
 from aisexec.services.programs import ProgramEvent
 from aisexec.totem.types import RingId
 from aisexec.turn import _turn
@@ -127,7 +127,7 @@ class Runner:
         self.executive.start(self._now())
         self.carry_out()
 
-    def leave(self, then: Callable[[], object], programs_end_timeout: float = PROGRAMS_END_TIMEOUT) -> None:
+    def leave(self, then: Callable[[], object], programs_end_timeout: float | None = None) -> None:
         """Hand over what the other nodes need from this one, leave the ring, and then call `then`."""
         leaving = Leaving(self.executive, self._now(), programs_end_timeout)
         self.carry_out()

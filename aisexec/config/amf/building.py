@@ -11,7 +11,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node as ListedNode
 from aisexec.config.problems import Problems, Where
-from aisexec.services.amf.model import Cluster, Group, Instance, Node, Unit
+from aisexec.services.amf.model import Alert, Cluster, Group, Instance, Node, NodeCheck, Unit
 
 MANY: Final = 64
 """The number of assignments allowed for a component whose capability model sets no limit."""
@@ -40,6 +40,8 @@ class Builder:
         self.instances: list[Instance] = []
         self.relations: list[tuple[Item, str]] = []
         """The `with` and `after` lines, each paired with the name of its service."""
+        self.node_checks: dict[str, NodeCheck] = {}
+        self.alerts: tuple[Alert, ...] = ()
         self._names: dict[str, Where] = {}
         self._addresses: dict[str, Where] = {}
 
@@ -111,6 +113,7 @@ class Builder:
             groups=tuple(self.groups),
             units=tuple(self.units),
             instances=tuple(self.instances),
+            alerts=self.alerts if self.groups else (),
             **rest,  # type: ignore[arg-type]
         )
         if not made.groups:

@@ -7,7 +7,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from aisexec.config.amf.agent_options import action_timeouts, meta_variables
 from aisexec.config.amf.building import Builder
+from aisexec.config.amf.check_options import with_check_options
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.identity import identity
@@ -37,9 +39,9 @@ CHECK_PERIOD: Final = 10.0
 def components_of(step: Step, builder: Builder) -> list[Component]:
     """Return the step's component, or one per virtual IP for `address`. Return [] if the step is invalid."""
     if step.item.key == "address":
-        return _addresses(step, builder)
+        return [with_check_options(one, step.lines, builder) for one in _addresses(step, builder)]
     made = _MAKERS[step.item.key](step, builder)
-    return [made] if made is not None else []
+    return [with_check_options(made, step.lines, builder)] if made is not None else []
 
 
 def name_of(step: Step) -> str:
@@ -114,13 +116,15 @@ def _agent(step: Step, builder: Builder) -> Component | None:
         return None
     program = f"{OCF_ROOT}/resource.d/{found[1]}/{found[2]}"
     period = _every(step, builder, "the agent's default interval")
+    variables = ((f"OCF_RESKEY_{name}", value) for name, value in parameters.items())
     promotes = not step.lines.keys().isdisjoint(REPLICAS)
     return Component(
         name_of(step),
         Kind.AGENT,
         instantiate=(program, "start"),
         terminate=(program, "stop"),
-        env=tuple((f"OCF_RESKEY_{name}", value) for name, value in parameters.items()),
+        env=(*variables, *meta_variables(step, builder)),
+        timeouts=action_timeouts(step, builder),
         check=Check("monitor", (program, "monitor"), period, 0.0),
         times=_times(step, builder, Times(instantiate=0.0, terminate=0.0)),
         prepare=_command(step, "prepare", builder),

@@ -17,10 +17,12 @@ from aisexec.config.problems import Problems, Where
 
 _CODE = re.compile(r"""(?:[^"'#]|"[^"]*"|'[^']*'|["']|(?<!\s)#)*""")
 _HEAD = re.compile(r"(?P<word>\w+)(?:\s*=\s*|\s+|$)(?P<name>[^{}]*?)\s*")
+_ALERT_LINE = re.compile(r"alert\s*[=:]")
+"""Matches an alert of one line, whose URL or command may contain braces."""
 
 BLOCKS = frozenset(
     {
-        "service", "group", "unit", "component", "protection", "serviceinstance",
+        "service", "group", "unit", "component", "protection", "serviceinstance", "node_check", "alert",
         "safAmfCluster", "safAmfNode", "safApp", "safSg", "safSu", "safComp", "safHealthcheckKey", "safSi",
         "safRankedSu", "safDepend", "safCsi", "safCSIAttr", "safCSType", "saAmfCsiDependencies",
         "saAmfCompCsTypes", "saAmfCompCmdEnv",
@@ -93,7 +95,7 @@ class _Parser:
         if text.startswith("}"):
             self._close(where)
             self.line(text[1:].strip(), where)
-        elif "{" in text and word and word[0] in BLOCKS:
+        elif "{" in text and word and word[0] in BLOCKS and not _ALERT_LINE.match(text):
             head, _, rest = text.partition("{")
             self._begin(head.strip(), where)
             self.line(rest.strip(), where)

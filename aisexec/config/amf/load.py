@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 
-from aisexec.config.amf.grammar import Block, parse
+from aisexec.config.amf.grammar import Block
 from aisexec.config.files import read_file
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
@@ -29,10 +29,10 @@ def amf_path(main_file: str, environ: Mapping[str, str] = os.environ) -> str | N
     return next((path for path in (beside, *old) if os.path.exists(path)), None)
 
 
-def load_amf(path: str, problems: Problems) -> Block | None:
-    """Read and parse amf.conf. Report an error and return None if it cannot be read."""
+def read_amf(path: str, problems: Problems) -> bytes | None:
+    """Return the content of amf.conf. Report an error and return None if it cannot be read."""
     try:
-        return parse(read_file(path), path, problems)
+        return read_file(path)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         problems.error(Where(path), f"can't read file: {reason}", f"fix it or set {PATH_VARIABLES[0]}")
@@ -46,7 +46,8 @@ def check_quorum(root: Values, quorum: Quorum, problems: Problems) -> None:
         what = "without a quorum provider the services of amf.conf may run twice when the network fails"
         problems.warning(section.where, what, "write 'provider: corosync_votequorum' in section quorum")
     amf = root.one("amf")
-    if quorum.two_node and amf.value("two_node_takeover") == "no" and not amf.value("fence"):
+    has_fence = amf.value("fence") or amf.all("fence_device")
+    if quorum.two_node and amf.value("two_node_takeover") == "no" and not has_fence:
         what = "with two_node, services do not fail over from a node that stops responding"
         write = "add a third node or a quorum device, or set fence or two_node_takeover in section amf"
         problems.warning(section.where_of("two_node"), what, write)
@@ -60,9 +61,11 @@ def build_cluster(
 
     The parsers are imported late, because most nodes have no amf.conf.
     """
+    from aisexec.config.amf.alerts import alerts_of, is_alert_line
     from aisexec.config.amf.building import Builder
     from aisexec.config.amf.classes import add_cluster
     from aisexec.config.amf.groups import add_group
+    from aisexec.config.amf.node_checks import add_node_check, warn_of_unused
     from aisexec.config.amf.relations import relate
     from aisexec.config.amf.services import add_service
 
@@ -70,9 +73,12 @@ def build_cluster(
         what, write = "this file defines no service", "write 'service NAME {', or remove the file"
         problems.warning(root.where, what, write)
     builder = Builder(nodes, problems, machine or Machine(), here)
-    for item in root.items:
+    builder.alerts = alerts_of(root, builder)
+    for item in (item for item in root.items if not is_alert_line(item)):
         problems.error(item.where, f"{item.key!r} is outside any block", "write 'service NAME {' above it")
     rest: dict[str, float] = {}
+    for block in root.named("node_check"):
+        add_node_check(block, builder)
     for block in root.blocks:
         if block.word == "service":
             add_service(block, builder)
@@ -80,9 +86,12 @@ def build_cluster(
             add_group(block, builder)
         elif block.word == "safAmfCluster":
             rest = add_cluster(block, builder)
-        else:
+        elif block.word not in ("node_check", "alert"):
             problems.error(
                 block.where, f"{block.word!r} is not allowed at the top level", "write 'service NAME {'"
             )
     relate(builder)
+    warn_of_unused(root, builder)
+    if builder.alerts and not builder.groups and not problems.errors:
+        problems.warning(root.where, "alerts are sent only if the file defines a service", "add one")
     return NOTHING if problems.errors else builder.cluster(**rest)

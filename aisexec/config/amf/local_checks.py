@@ -4,34 +4,47 @@ from __future__ import annotations
 
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Item
+from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
 from aisexec.config.amf.steps import Step
-from aisexec.services.amf.model import Component, Kind
+from aisexec.services.amf.model import META, Component, Kind
 
 
-def check_on_this_node(step: Step, component: Component, builder: Builder) -> None:
+def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:
     """Check a step against this machine. Problems are only warnings, because other nodes may be complete."""
     machine = builder.machine
     commands = (
-        (step.item, component.instantiate),
+        (step.item, ("dlm_controld",) if component.is_dlm else component.instantiate),
         (step.lines.get("check"), _check(component)),
         (step.lines.get("prepare"), component.prepare),
     )
     for item, command in commands:
         if item is not None and item.key != "unit" and command:
             _warn(item, machine.command_problem(command[0]), "install it", builder)
-    if component.kind is Kind.AGENT and not machine.command_problem(component.instantiate[0]):
+    if component.is_dlm and any(not name.startswith(META) for name, _ in component.env):
+        _warn(step.item, "dlm has no parameters", "put dlm_controld's options in /etc/dlm/dlm.conf", builder)
+    if component.is_dlm and machine.started_at_boot("dlm.service"):
+        _warn(step.item, "dlm.service starts dlm_controld at boot", "systemctl disable dlm.service", builder)
+    if (
+        component.kind is Kind.AGENT
+        and not component.is_dlm
+        and not machine.command_problem(component.instantiate[0])
+    ):
         _check_parameters(step.item, component, builder)
+    check_drbd(step.item, component, builder)
     if component.mount[0] and (line := machine.mounted_at_boot(*component.mount[:2])):
         what = f"/etc/fstab mounts it at boot, even if the service runs on another node: {line}"
         _warn(step.item, what, "add the option noauto to that line", builder)
-    if component.mount[0]:
+    if component.mount[0] and not follows_agent:  # An agent such as DRBD's creates the device.
         _warn(step.item, machine.device_problem(component.mount[0]), "set it up", builder)
     if step.item.key == "unit":
         _warn(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
     if step.item.key == "unit" and (unit := machine.started_at_boot(component.instantiate[-1])):
         what = f"{unit} starts at boot, even if the service runs on another node"
         _warn(step.item, what, f"systemctl disable {unit}", builder)
+    if step.item.key == "unit" and (line := machine.ordered_after_daemon(component.instantiate[-1])):
+        what = f"{line} forms an ordering cycle, because the cluster orders its units before the daemon"
+        _warn(step.item, what, "remove it with 'systemctl edit --full'", builder)
     if component.user:
         problem = machine.account_problem(component.user)
         _warn(step.lines["user"], problem, "create it, with the same id on all nodes", builder)
@@ -56,10 +69,12 @@ def _check_parameters(item: Item, component: Component, builder: Builder) -> Non
         what = f"cannot read the metadata of {program}: {error}"
         _warn(item, what, f"run '{program} meta-data' to see why", builder)
         return
+    if metadata:
+        check_agent(item, builder)
     if component.promotes and known and not can_be_promoted(metadata):
         write = "write copies = all instead of 'standby' and 'promoted'"
         _warn(item, f"{program} cannot be promoted", write, builder)
-    given = {name.removeprefix("OCF_RESKEY_") for name, _ in component.env}
+    given = {name.removeprefix("OCF_RESKEY_") for name, _ in component.env if not name.startswith(META)}
     agent = component.instantiate[0].rpartition("/")[2]
     for name in sorted(given - known.keys()) if known else ():
         _warn(item, f"{agent} has no parameter {name!r}", suggest(name, known), builder)

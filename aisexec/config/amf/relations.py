@@ -1,4 +1,4 @@
-"""Resolve the colocation (`with = SERVICE`) and ordering (`after = SERVICE`) constraints between services."""
+"""Resolve the constraints between services: colocation (`with`), ordering (`after`) and separation."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Item
+from aisexec.config.amf.placement import SEPARATIONS, separate
 from aisexec.services.amf.model import ALL, Group
 
 MEMBERS: Final = {"with": "beside", "after": "needs"}
@@ -32,6 +33,12 @@ def relate(builder: Builder) -> None:
             builder.groups[group.number] = group
             if key == "with":
                 _check_nodes(group, items[service], builder)
+    lines = [
+        (item, numbers[service], [numbers[other] for other in _others(item, numbers, builder)])
+        for item, service in builder.relations
+        if item.key in SEPARATIONS
+    ]
+    separate(lines, builder)
 
 
 def _others(item: Item, numbers: Mapping[str, int], builder: Builder) -> list[str]:
@@ -67,6 +74,9 @@ def _check_nodes(group: Group, item: Item, builder: Builder) -> None:
         if not here & there:
             what = f"{group.label} cannot run on any node: it has no node in common with {other.label}"
             builder.problems.error(item.where, what, f"write nodes = {' '.join(sorted(there))}")
+        if group.failback is not None and other.is_single_copy:
+            what = f"failback has no effect on {group.label}, which runs wherever {other.label} does"
+            builder.problems.warning(item.where, what, f"move the failback line to {other.label}")
         if other.active != ALL and not 0 < group.active <= other.active:
             what = f"{group.label} has more copies than {other.label}, but may run only where that runs"
             write = "give both services the same number of copies"

@@ -7,16 +7,23 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from aisexec.config.amf.agent_options import check_notified
+from aisexec.config.amf.alerts import is_alert_line
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.components import cleanup, components_of, name_of
 from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
+from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
 from aisexec.config.amf.local_checks import check_command, check_on_this_node
+from aisexec.config.amf.node_checks import node_checks_of
+from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, with_placement
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.services.amf.model import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
 
-SERVICE_KEYS: Final = ("nodes", "copies", "cleanup", "with", "after")
+SERVICE_KEYS: Final = (
+    "nodes", "copies", "cleanup", "with", "after", "node_checks", *PLACEMENT_KEYS, *HOOK_KEYS,
+)  # fmt: skip
 
 
 def add_service(block: Block, builder: Builder) -> None:
@@ -54,6 +61,7 @@ def add_service(block: Block, builder: Builder) -> None:
         if not steps:
             return
     components = _named(steps)
+    check_notified(block, components, builder)
     active = copies if promoted == 1 else promoted
     redundancy = Redundancy.TWO_N if active == 1 else Redundancy.N_WAY_ACTIVE
     group = Group(0, f"safSg={name},{dn}", name, redundancy, (), (), active=active)
@@ -64,7 +72,10 @@ def add_service(block: Block, builder: Builder) -> None:
         group = replace(group, redundancy=Redundancy.N_PLUS_M, standby=0, max_active=1)
         labels = [_copy(name, number) for number in range(copies)]
         instances = [replace(_instance(label, dn, components, 1), standby=0) for label in labels]
-    for key in ("with", "after"):
+    group = with_placement(group, items, builder)
+    group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
+    group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
+    for key in ("with", "after", *SEPARATIONS):
         if key in items:
             builder.relations.append((items[key], name))
     builder.add(
@@ -91,6 +102,9 @@ def _items(block: Block, builder: Builder) -> dict[str, Item]:
         if item.key in SERVICE_KEYS:
             if found.setdefault(item.key, item) is not item:
                 builder.problems.error(item.where, f"duplicate {item.key!r}", "write it once")
+        elif is_alert_line(item):
+            what, write = "an alert is for the whole cluster", "write alert = ... outside the service"
+            builder.problems.error(item.where, what, write)
         elif item.key not in (*STEP_OPTIONS, *OPTION_KEYS):
             refuse(item, (*STEP_OPTIONS, *OPTION_KEYS, *SERVICE_KEYS), builder)
     return found
@@ -141,8 +155,9 @@ def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[C
     found = [components_of(step, builder) for step in steps]
     if not all(found):
         return []
-    for step, made in zip(steps, found, strict=True) if is_here else ():
-        check_on_this_node(step, made[0], builder)
+    for place, step in enumerate(steps) if is_here else ():
+        follows_agent = any(made[0].kind is Kind.AGENT for made in found[:place])
+        check_on_this_node(step, found[place][0], builder, follows_agent=follows_agent)
     if sum(step.item.key in PROGRAMS for step in steps) > 1:  # a lone program keeps its default name
         names = map(name_of, steps)
         found = [[replace(one, name=name) for one in made] for name, made in zip(names, found, strict=True)]

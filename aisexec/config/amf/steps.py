@@ -1,7 +1,8 @@
 """Group the lines of a service into ordered steps, each with its options.
 
-In a service with one program, all options apply to that program, and it is the last step. With several
-programs, an option applies to the preceding step, and options before the first step apply to all programs.
+In a service with one program, all options apply to that program, and it is the last step unless it provides
+the storage for a mount below it. With several programs, an option applies to the preceding step, and options
+before the first step apply to all programs.
 """
 
 from __future__ import annotations
@@ -11,22 +12,25 @@ from dataclasses import dataclass
 from typing import Final
 
 from aisexec.config.amf.building import Builder, looks_like_time
+from aisexec.config.amf.check_options import AGENT_KEYS, STEP_KEYS
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.standby import REPLICAS
+from aisexec.config.amf.storage import provides_storage
 
 STOP_COMMAND: Final = "stop = COMMAND"
 """The internal key of a `stop` line that holds a command. A step may have `stop = 60s` as well."""
 ENVIRONMENT: Final = "environment"
 """The only option that may be repeated."""
+AGENT_OPTIONS: Final = ("meta", "timeouts")
 
 STEP_OPTIONS: Final[Mapping[str, Collection[str]]] = {
-    "mount": ("check", "every", "start", "stop"),
-    "address": ("check", "every", "start"),
-    "unit": ("check", "every", "start", "stop"),
-    "agent": ("every", "start", "stop", "prepare", *REPLICAS),
+    "mount": ("check", "every", *STEP_KEYS, "start", "stop"),
+    "address": ("check", "every", *STEP_KEYS, "start"),
+    "unit": ("check", "every", *STEP_KEYS, "start", "stop"),
+    "agent": ("every", *AGENT_KEYS, "start", "stop", "prepare", *AGENT_OPTIONS, *REPLICAS),
     "run": (
-        "check", "every", "start", "stop", STOP_COMMAND, "prepare", "user", "directory", ENVIRONMENT,
-        "limits",
+        "check", "every", *STEP_KEYS, "start", "stop", STOP_COMMAND, "prepare", "user", "directory",
+        ENVIRONMENT, "limits",
     ),
 }  # fmt: skip
 """The kinds of step, each with the options that it accepts."""
@@ -65,8 +69,9 @@ def steps_of(block: Block, builder: Builder) -> list[Step]:
         return _steps_with_own_options(block, programs, builder)
     lines = [item for item in block.items if item.key in OPTION_KEYS]
     main = (programs or steps)[-1:]
-    others = [Step(item, {}) for item in steps if item not in main]
-    return others + [Step(item, _options_for(item, lines, builder)) for item in main]
+    if not (programs and provides_storage(programs[0], steps)):
+        steps = [item for item in steps if item not in main] + main
+    return [Step(item, _options_for(item, lines, builder) if item in main else {}) for item in steps]
 
 
 def _steps_with_own_options(block: Block, programs: Sequence[Item], builder: Builder) -> list[Step]:
@@ -113,10 +118,14 @@ def _refuse(line: Item, step: Item, builder: Builder) -> None:
     write = "move it below a 'run' step"
     if line.key in REPLICAS:
         write = "move it below an 'agent' step that can be promoted"
+    elif line.key in AGENT_OPTIONS:
+        write = "move it below an 'agent' step"
     elif step.key == "unit":
         write = f"set {IN_UNIT[_key(line)]}= with 'systemctl edit {step.value}'"
     elif step.key == "agent":
         write = "pass it as a parameter, if the agent has one"
-        if line.key == "check":
+        if line.key == "check_user":
+            write = "remove it: an agent runs as root"
+        elif line.key == "check":
             write = "remove it: the agent has its own monitor action"
     builder.problems.error(line.where, what, write)

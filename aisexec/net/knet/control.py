@@ -18,6 +18,9 @@ _TIME: Final = struct.Struct("<qq")
 PAUSE_THRESHOLD: Final = 0.2
 """If a timer fires more than this many seconds late, missing pongs are blamed on this node's own pause."""
 
+CONFIRMATION_SHARE: Final = 1 / 4
+"""Once an unreachable node has answered, the next ping follows after this fraction of `retry_interval`."""
+
 
 class Control:
     """Monitors all links. handle_timer() must be called at `next_timer`."""
@@ -34,6 +37,8 @@ class Control:
         self.next_timer = now
         self.early = float("inf")
         """The time from which pings may be sent early, together with a frame."""
+        self.retry_interval: float | None = None
+        """If set, a node to which no link is up is pinged at least this often."""
         self._topology = topology
         self._keys = keys
         self._seq = seq
@@ -89,6 +94,7 @@ class Control:
             self.wake(now)
         if came_up:
             self._topology.came_up(link)
+        self._retry_soon(link, now, CONFIRMATION_SHARE)
         self._plan()
 
     # Sending.
@@ -144,6 +150,12 @@ class Control:
     def _ping_in_time(self, link: Link, now: float) -> None:
         self._ping(link, now, timed=True)
         link.heartbeat.pinged(now)
+        self._retry_soon(link, now, 1.0)
+
+    def _retry_soon(self, link: Link, now: float, share: float) -> None:
+        if self.retry_interval is not None and not self._topology.hosts[link.nodeid].active:
+            heartbeat, due = link.heartbeat, now + share * self.retry_interval
+            heartbeat.next_ping = heartbeat.early = min(heartbeat.next_ping, due)
 
     def _probe_mtu(self, link: Link, now: float) -> None:
         if self._probes_mtu(link):

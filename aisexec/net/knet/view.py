@@ -58,6 +58,9 @@ class KnetLinks:
     def nodeids(self) -> Sequence[int]:
         return sorted({nodeid for link in self._core().settings.links for nodeid in link.addresses})
 
+    def retry_unreachable(self, interval: float | None) -> None:
+        self._core().control.retry_interval = interval
+
     def expect_key(self, crypto: object) -> None:
         if isinstance(crypto, Crypto):  # unencrypted packets are accepted only after the reload
             with suppress(LibcryptoError):  # the reload reports this error

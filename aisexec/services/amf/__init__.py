@@ -10,6 +10,7 @@ docs/internals/amf.md describes the design. Each layer imports only layers that 
     runner/                              brings this node's units to the state that the table assigns
     cluster/                             state exchange, hello, takeover, fencing, leases, maintenance, reload
     api/                                 library calls of SA Forum components and OCF agents
+    health/                              the health model: the state of each service and node, with its reason
     admin/                               administrative commands, status and log output
     engine                               connects the layers to the executive
 """

@@ -6,6 +6,7 @@ function number. This module is the only one that knows which field carries what
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import Annotated, Any, Final, NamedTuple
@@ -26,6 +27,9 @@ from aisexec.services.amf.messages import (
     EntryKind,
     ErrorCleared,
     ErrorReported,
+    FailbackDue,
+    Fitness,
+    FitnessReport,
     Go,
     Hello,
     LeaseConfirmed,
@@ -35,20 +39,26 @@ from aisexec.services.amf.messages import (
     NodeRunning,
     NotifyAgents,
     OrphansStopped,
+    RecordStatus,
     ReleaseNode,
+    ReleaseUnit,
     ReloadApplied,
     RenewLease,
+    ReplicaReport,
     RestoreAttribute,
     RunningUnit,
     SetAttribute,
+    Shortfall,
     SnapshotEntry,
     StepPending,
+    TroubleReport,
     UnitFailed,
     UnitPresence,
 )
 from aisexec.services.amf.names import EntityRef
 from aisexec.services.amf.table.attributes import Attribute, AttributeKey
-from aisexec.services.amf.table.records import Assignment, HistoryEvent, NodeState, Phase, UnitState
+from aisexec.services.amf.table.records import Assignment, Failback, HistoryEvent, NodeState, Phase, UnitState
+from aisexec.services.amf.table.stamps import Setting, Stamps
 from aisexec.services.amf.table.state import Table
 from aisexec.services.base import AnomalyError
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
@@ -111,7 +121,11 @@ AMF_OP = Layout(AmfOp, align=0)
 AMF_ENTRY = Layout(AmfEntry, align=0)
 
 # Values of `detail` in CONTINUE.
-_HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED = 1, 2, 3, 4
+_HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2, 3, 4, 5
+_REPLICA_REPORT = 24
+# The payload of a replica report: the term, and then one entry for each group.
+_TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
+_FITNESS, _TROUBLE = 16, 40
 # Flags of a hello, in `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They must be sent, because release 1.3.4 reads them.
@@ -123,6 +137,11 @@ _PERSISTENT, _DELETED, _IF_NEWER = 1, 2, 4
 # Flags of the snapshot entries ASSIGNMENT and NODE.
 _DONE, _MAY_BE_ACTIVE = 1, 2
 _READY, _UNLEASED = 1, 2
+# The parts of `number` in the snapshot entry UNIT, which release 1.3.4 ignores.
+_FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
+# Values of `flags` in the CLUSTER entries that carry stamps. Release 1.3.4 refuses unknown kinds of entries,
+# but lets the last CLUSTER entry overwrite the earlier ones.
+_STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
 
 
 class _Fields(NamedTuple):
@@ -138,11 +157,20 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     Go: lambda m: _Fields(Function.GO, m.ring, m.claim),
     EnterPhase: lambda m: _Fields(Function.BEGIN, detail=m.phase),
     ReleaseNode: lambda m: _Fields(Function.ABANDON, m.ring, m.nodeid),
+    ReleaseUnit: lambda m: _Fields(Function.ABANDON, m.ring, unit=m.unit),
     Continue: lambda m: _Fields(Function.CONTINUE),
     Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, _HELLO, _hello_flags(m), m.ring),
     LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
     MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
+    ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
+    FitnessReport: lambda m: _Fields(
+        Function.CONTINUE, m.fitness.weight, _FITNESS, m.unit, m.fitness.shortfall,
+        _pack_text(m.fitness.reason),
+    ),
+    TroubleReport: lambda m: _Fields(
+        Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, payload=_pack_text(m.reason)
+    ),
     NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
     NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
     NodeRunning: lambda m: _Fields(Function.HOLDS, m.ring, _TRACKS_CONFLICTS, payload=_pack_units(m.units)),
@@ -169,6 +197,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.ERROR, 0, m.recovery, m.unit, m.component, _pack_text(m.reason)
     ),
     ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
+    FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=_FAILBACK_DUE, unit=m.unit),
     AdminCommand: lambda m: _Fields(
         Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
     ),
@@ -208,8 +237,16 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return Hello(op.instance, *(bool(op.unit & flag) for flag in (_UNSURE, _NEEDS_LEASE, _DOUBTS)))
     if op.detail == _LEASE_CONFIRMED:
         return LeaseConfirmed(op.number, op.unit, op.instance)
+    if op.detail == _REPLICA_REPORT:
+        return _unpack_report(op.number, payload)
+    if op.detail == _FITNESS:
+        return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
+    if op.detail == _TROUBLE:
+        return TroubleReport(op.unit, _unpack_text(payload), bool(op.number))
     if op.detail == _MISMATCH_IDLE:
         return MismatchIdle(op.number)
+    if op.detail == _FAILBACK_DUE:
+        return FailbackDue(op.unit)
     return ReloadApplied() if op.detail == _RELOAD_APPLIED else Continue()
 
 
@@ -252,7 +289,9 @@ def _decode_notify(op: AmfOp, payload: bytes) -> AmfMessage:
 _DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
     Function.GO: lambda op, _: Go(op.number, op.detail),
     Function.RENEW: lambda op, _: RenewLease(op.number),
-    Function.ABANDON: lambda op, _: ReleaseNode(op.number, op.detail),
+    Function.ABANDON: lambda op, _: (
+        ReleaseNode(op.number, op.detail) if op.detail else ReleaseUnit(op.number, op.unit)
+    ),
     Function.CLEAN: _decode_clean,
     Function.BEGIN: lambda op, _: EnterPhase(op.detail),
     Function.DONE: _decode_done,
@@ -294,6 +333,17 @@ def _unpack_text(payload: bytes) -> str:
     return payload[:TEXT_MAX].decode("utf-8", "replace")
 
 
+def _pack_report(report: ReplicaReport) -> bytes:
+    return _TERM.pack(report.term) + b"".join(_RECORD_STATUS.pack(*one) for one in report.records)
+
+
+def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
+    if len(payload) % _RECORD_STATUS.size != _TERM.size:
+        raise ValueError(f"a replica report cannot have {len(payload)} bytes")
+    records = map(RecordStatus._make, _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
+    return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
+
+
 def _pack_units(units: Iterable[RunningUnit]) -> bytes:
     return b"".join((one.unit << 2 | one.complete << 1 | one.standby).to_bytes(4, "little") for one in units)
 
@@ -331,6 +381,13 @@ def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
 def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     """Yield the table's contents as snapshot entries, in dictionary order. Default values are omitted."""
     entry, kind = SnapshotEntry, EntryKind
+    for setting, time in sorted(table.admin_stamps.recent.items()):
+        flags = _MAINTENANCE_STAMP if setting.is_maintenance else _STATE_STAMP
+        yield entry(kind.CLUSTER, setting.number, setting.entity, table.phase, flags, since=time)
+    for nodeid in sorted(table.leftovers):
+        yield entry(kind.CLUSTER, unit=nodeid, detail=table.phase, flags=_LEFTOVER)
+    if table.admin_stamps.floor != table.admin_time:
+        yield entry(kind.CLUSTER, detail=table.phase, flags=_FLOOR, since=table.admin_stamps.floor)
     yield entry(kind.CLUSTER, detail=table.phase, number=table.last_serial, since=table.admin_time)
     for nodeid, node in table.nodes.items():
         if node.ready or node.fault or node.unleased:
@@ -338,8 +395,9 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
             detail = _READY | unleased if node.ready else 0
             yield entry(kind.NODE, unit=nodeid, detail=detail, flags=unleased, text=node.fault)
     for number, unit in enumerate(table.units):
-        if unit.since or unit.fault or unit.presence is not Presence.UNINSTANTIATED:
-            yield entry(kind.UNIT, number, detail=unit.presence, since=unit.since, text=unit.fault)
+        marks = unit.failback | _HAS_FAILED * unit.has_failed | _IS_CHOSEN * unit.is_chosen
+        if unit.since or unit.fault or marks or unit.presence is not Presence.UNINSTANTIATED:
+            yield entry(kind.UNIT, number, 0, unit.presence, number=marks, since=unit.since, text=unit.fault)
         for component, nodeid in unit.registered_on.items():
             yield entry(kind.REGISTRATION, number, component, number=nodeid)
     for instance, units in enumerate(table.assignments):
@@ -374,14 +432,25 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
     """
     table.reset()
     table.history.clear()
+    floor: int | None = None
+    recent: dict[Setting, int] = {}
     for kind, unit, instance, detail, flags, number, since, text in entries:
         match kind:
+            case EntryKind.CLUSTER if flags == _FLOOR:
+                floor = since
+            case EntryKind.CLUSTER if flags == _LEFTOVER:
+                table.leftovers.add(unit)
+            case EntryKind.CLUSTER if flags:
+                recent[Setting(flags == _MAINTENANCE_STAMP, Entity(instance), unit)] = since
             case EntryKind.CLUSTER:
+                table.admin_stamps = Stamps(since if floor is None else floor, recent)
                 table.phase, table.last_serial, table.admin_time = Phase(detail), number, since
             case EntryKind.NODE:
                 table.nodes[unit] = NodeState(bool(detail & _READY), text, bool((detail | flags) & _UNLEASED))
             case EntryKind.UNIT:
-                table.units[unit] = UnitState(Presence(detail), text, since=since)
+                table.units[unit] = state = UnitState(Presence(detail), text, since=since)
+                state.has_failed, state.is_chosen = bool(number & _HAS_FAILED), bool(number & _IS_CHOSEN)
+                state.failback = Failback(number & _FAILBACK_MASK)
             case EntryKind.REGISTRATION:
                 table.units[unit].registered_on[instance] = number
             case EntryKind.ASSIGNMENT:

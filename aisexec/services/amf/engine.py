@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from functools import partial
 from typing import ClassVar, cast
 
 from aisexec.services.amf import codec
 from aisexec.services.amf.admin.commands import Commands
+from aisexec.services.amf.admin.dlm_fencing import DlmFencing
 from aisexec.services.amf.admin.notifications import Notifications
 from aisexec.services.amf.admin.operations import apply_command
 from aisexec.services.amf.admin.outages import Outages
@@ -15,12 +16,16 @@ from aisexec.services.amf.api.attribute_requests import AttributeRequests
 from aisexec.services.amf.api.requests import Requests
 from aisexec.services.amf.api.tracking import Tracking
 from aisexec.services.amf.cluster.coordinator import Coordinator
+from aisexec.services.amf.cluster.failback import FailbackTimers
 from aisexec.services.amf.cluster.hello import Handshake
+from aisexec.services.amf.cluster.replica_keeper import ReplicaKeeper
+from aisexec.services.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.cluster.supervisor import RESTARTED, Supervisor
 from aisexec.services.amf.cluster.sync import TableSync
 from aisexec.services.amf.cluster.takeover import Takeover
 from aisexec.services.amf.codec import Function
+from aisexec.services.amf.health.observer import Observer
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.messages import (
     LOW_32_BITS,
@@ -32,6 +37,7 @@ from aisexec.services.amf.messages import (
     Continue,
     DaemonRestarting,
     EnterPhase,
+    FitnessReport,
     Go,
     Hello,
     LeaseConfirmed,
@@ -42,32 +48,42 @@ from aisexec.services.amf.messages import (
     NotifyAgents,
     OrphansStopped,
     ReleaseNode,
+    ReleaseUnit,
     ReloadApplied,
     RenewLease,
+    ReplicaReport,
     RestoreAttribute,
     SetAttribute,
     SnapshotEntry,
+    UnitFailed,
     UnitReport,
 )
 from aisexec.services.amf.model import Cluster
 from aisexec.services.amf.names import describe_entity, in_words, units_of
 from aisexec.services.amf.runner.local_units import LocalUnits
+from aisexec.services.amf.runner.node_fitness import NodeFitness
 from aisexec.services.amf.table import updates
 from aisexec.services.amf.table.admin_state import restore_admin_state
 from aisexec.services.amf.table.assignments import require_confirmations_again
+from aisexec.services.amf.table.fitness import apply_fitness, forget_fitness
+from aisexec.services.amf.table.preferences import forget_preferences
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.amf.table.reload import migrate
 from aisexec.services.amf.table.scheduler import schedule
+from aisexec.services.amf.table.stamps import Stamps
 from aisexec.services.amf.table.state import Table
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.calls import request_table, with_client_state
+from aisexec.services.durable.engine import Durable
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Version
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
-from aisexec.services.programs import Clean, ProgramEvent, Resumed
+from aisexec.services.programs import Clean, ProgramEvent, Resumed, StopFailed
+from aisexec.services.quorum import Quorum
+from aisexec.services.watchdog.engine import Wd
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
 
@@ -83,16 +99,31 @@ class Amf(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, cast("Evt", others[Evt.id]), cast("Ledger", others[Ledger.id]))
+        ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
+        quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
+        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable)
 
-    def __init__(self, context: Context, publisher: Evt, ledger: Ledger) -> None:
+    def __init__(
+        self,
+        context: Context,
+        publisher: Evt,
+        ledger: Ledger,
+        watchdog: Wd,
+        quorum: Quorum,
+        durable: Durable | None,
+    ) -> None:
         super().__init__(context)
         send = self._send
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
-        self.local = local = LocalUnits(context, status.table, send, lambda: self._supervisor.report_if_due())
+        self.local = local = LocalUnits(
+            context, status.table, send, self._on_local_change, lambda: status.is_guard_ready
+        )
+        self._fitness = NodeFitness(
+            local.host, local.neighbours, lambda: status.synchronised and status.participates
+        )
         self.sync = sync = TableSync(context, status)
-        self._takeover = takeover = Takeover(context, status, send, ledger)
+        self._takeover = takeover = Takeover(local, status, send, ledger, self._on_ledger_changed)
         self._ledger = ledger
         self._awaits_ledger = False
         """True from the end of synchronisation until the ledger knows whether the ring has a term."""
@@ -102,26 +133,49 @@ class Amf(Service):
         )
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
         self._service_lease = self._supervisor.service_lease
+        self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._maintenance = self._supervisor.maintenance
         self._coordinator = Coordinator(context, status, send, sync, takeover, handshake, self._service_lease)
-        self._attributes = AttributeRequests(context, status, send)
+        self._replicas = ReplicaKeeper(
+            status,
+            send,
+            local,
+            ledger,
+            lambda: self._attributes.save(),
+            lambda: self._attributes.acknowledge(),
+        )
+        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
-        self._commands = Commands(context, status, send, takeover)
+        self.health = Observer(context, status, ledger, quorum, durable, self._runs_here)
+        """The health model, for status, metrics and alerts."""
+        self._dlm_fencing = DlmFencing(context, status, takeover)
+        self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
         self._notifications = Notifications(context, publisher)
         self._outages = Outages(context)
+        self._failback = FailbackTimers(context, status, send)
         self._clients: dict[int, Client] = {}
+        self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
+        """Called after each message with the units whose assignments have changed, or None for all."""
+        self.on_unit_failed: Callable[[int], None] = lambda unit: None
+        """Called when a unit of this node has failed and has stopped."""
 
     @property
     def table(self) -> Table:
         """The replicated table."""
         return self.status.table
 
+    def _runs_here(self, group: int) -> bool:
+        config = self.table.ties.units.get((group, self.context.nodeid))
+        claim = None if config is None else self.local.runners[config.number].unit.claim
+        return claim is not None and not claim.standby
+
     def counters(self) -> Mapping[str, int]:
         table = self.table
+        enabled = (one for group in table.cluster.groups if group.enabled for one in group.instances)
         return {
             "services": len(table.cluster.instances),
-            "services_without_active": sum(not table.actives(one.number) for one in table.cluster.instances),
+            "services_without_active": sum(not table.actives(one) for one in enabled),
             "assignments": sum(map(len, table.assignments)),
             "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
             "units_failed": sum(bool(unit.fault) for unit in table.units),
@@ -164,9 +218,19 @@ class Amf(Service):
         elif isinstance(event, Clean):
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
-        else:
+        elif not isinstance(event, StopFailed):
             self.local.on_guard_event(event)
+        if isinstance(event, Resumed | Clean):
+            self._takeover.stop_times.read()
+        self._self_fencing.after_guard_event(event)
+        if isinstance(event, Resumed | Clean):
+            self._fitness.on_guard_ready()
         self._supervisor.after_guard_event()
+
+    def _on_local_change(self) -> None:
+        self._takeover.on_local_change()
+        self._supervisor.report_if_due()
+        self._supervisor.repeat_hello_if_sure()
 
     def on_leaving(self) -> bool:
         return self._supervisor.leave()
@@ -174,6 +238,10 @@ class Amf(Service):
     @property
     def is_stopping_processes(self) -> bool:
         return self._supervisor.is_stopping
+
+    @property
+    def stop_timeout(self) -> float:
+        return self.local.stop_timeout
 
     # Sending.
 
@@ -199,11 +267,17 @@ class Amf(Service):
     def _on_message(self, function: Function, sender: int, data: bytes) -> None:
         time, digest = codec.decode_stamp(data)
         same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
+        if function is Function.CLEAN and not (self.status.participates and is_present):
+            self._on_report_across_mismatch(sender, codec.decode(function, data))
+        if function is Function.CONTINUE:
+            self._note_report(sender, codec.decode(function, data))
         if not self.status.participates:
             if same_file and is_present:  # the other nodes have switched to this node's file
                 self.sync.request_comparison()
         elif same_file:
             message = codec.decode(function, data)
+            if self.table.dirty_groups or not isinstance(message, RenewLease):
+                self._ledger.on_table_changed()
             try:
                 self._apply(sender, message, time)
             except LookupError:
@@ -217,6 +291,21 @@ class Amf(Service):
             if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
                 self._handshake.on_hello(sender, Hello(idle.ring & LOW_32_BITS))
 
+    def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
+        """Tell the ledger of a leave message, which names no entity and so is true under any amf.conf."""
+        if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
+            self._ledger.leave(sender, Use.SERVICES)
+            if sender == self.context.nodeid:
+                self._supervisor.on_report_delivered(message)
+
+    def _note_report(self, sender: int, message: AmfMessage) -> None:
+        """Tell the ledger that a member hides no services. Mismatched nodes need to know that, too."""
+        ring = self.status.ring_seq
+        is_sure = isinstance(message, Hello) and not message.unsure and message.ring == ring & LOW_32_BITS
+        is_idle = isinstance(message, MismatchIdle) and message.ring == ring
+        if is_idle or (is_sure and sender in self.table.present):
+            self._ledger.on_reported({sender})
+
     def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
         """Pass a message to its handler. `Continue` has none."""
         match message:
@@ -228,11 +317,16 @@ class Amf(Service):
                 self._coordinator.on_enter_phase(message)
             case ReleaseNode():
                 self._outages.lost_at = self._coordinator.on_release_node(message, time)
+            case ReleaseUnit():
+                self._outages.lost_at = self._coordinator.on_release_unit(message, time)
             case NodeIdle() | NodeLeaving() | NodeRunning() if message.ring == self.status.ring_seq:
                 self._on_node_report(sender, message, time)
             case _ if isinstance(message, UnitReport):
                 updates.apply_report(self.table, message, sender, time)
                 self.local.on_report_delivered(sender, message)
+                if isinstance(message, UnitFailed) and sender == self.context.nodeid:
+                    self._fitness.on_unit_failed(message.unit)
+                    self.on_unit_failed(message.unit)
             case _:
                 self._apply_other(sender, message, time)
 
@@ -248,12 +342,17 @@ class Amf(Service):
                 self._supervisor.barrier.on_applied(sender)
             case OrphansStopped():
                 updates.clear_orphans(self.table, message.instance, sender)
+            case FitnessReport():
+                apply_fitness(self.table, message, sender, time)
+                self._fitness.on_delivered(sender, message)
             case AdminCommand():
                 self._on_admin_command(sender, message, time)
             case AdminState():
                 self._on_admin_state(sender, message)
             case SetAttribute() | RestoreAttribute():
                 self._attributes.on_delivered(sender, message, time)
+            case ReplicaReport():
+                self._replicas.on_report(sender, message)
             case NotifyAgents():
                 self.local.on_notify_agents(message)
             case AgentNotified():
@@ -267,8 +366,9 @@ class Amf(Service):
         may_schedule = table.may_assign and table.phase is Phase.WORKING
         if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
             self._send(Continue())
-        dirty_units, table.dirty_units = table.dirty_units, set()
         mode_changed = self._supervisor.update_mode()
+        self._replicas.update()
+        dirty_units, table.dirty_units = table.dirty_units, set()
         self._supervisor.update_lease()
         if mode_changed:
             self._supervisor.reconcile()
@@ -277,8 +377,10 @@ class Amf(Service):
         if dirty_units or table.events:
             self._tracking.notify_changes()
         self._maintenance.persist_if_changed()
+        self._failback.update()
         self._outages.update(table)
         self._notifications.flush(table, publish=is_coordinator)
+        self.on_units_changed(None if mode_changed else dirty_units)
 
     def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning, time: int) -> None:
         supervisor, phase, is_own = self._supervisor, self.table.phase, sender == self.context.nodeid
@@ -290,6 +392,7 @@ class Amf(Service):
                 updates.release_node(self.table, sender, time, "node left")
             case NodeIdle():
                 updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
+                self._dlm_fencing.on_node_idle(sender)
                 self._coordinator.after_node_report(phase)
                 if is_own:
                     self.local.resend_reports()  # the registrations of external components were erased
@@ -306,7 +409,8 @@ class Amf(Service):
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
         # A node that is being cut off must not end up with newer commands than those given with quorum.
-        counts = self._ledger.accepts_commands
+        # But release 1.3.4 applies every command, so the members of its ring have to.
+        counts = self._ledger.accepts_commands or not self.table.all_are_current
         if sender == self.context.nodeid:
             self._commands.pending.on_delivered(command, applied=counts)
         if not counts or not apply_command(self.table, command, time):
@@ -314,15 +418,17 @@ class Amf(Service):
         self._on_admin_state_changed()
         what = f"{in_words(command.operation)} {describe_entity(self.table.cluster, command.target)}"
         self.context.log(LOG_NOTICE, f"Administrative command from node {sender}: {what}")
+        if command.operation is Operation.PROMOTE_WITH_DATA_LOSS:
+            self._replicas.on_data_loss_accepted(command.target.number)
         if command.operation is Operation.RESTART:
             self.local.restart(units_of(self.table.cluster, command.target))
 
     def _on_admin_state(self, sender: int, message: AdminState) -> None:
-        before = self.table.admin_time
-        restore_admin_state(self.table, message.content)
-        if self.table.admin_time > before:
-            if before:
-                text = f"Adopted the locks and maintenance settings of node {sender}, which has the newest"
+        table = self.table
+        had_commands, before = bool(table.admin_time), (table.admin, table.maintenance)
+        if restore_admin_state(table, message.content):
+            if had_commands and before != (table.admin, table.maintenance):
+                text = f"Adopted the newer locks and maintenance settings of node {sender}"
                 self.context.log(LOG_WARNING, text)
             self._on_admin_state_changed()
 
@@ -335,6 +441,7 @@ class Amf(Service):
     # Quorum, lost nodes and reloads.
 
     def _on_ledger_changed(self) -> None:
+        self._takeover.reverted.on_ledger_changed(self._takeover.lost)
         if self._awaits_ledger:
             self.on_synchronised()
         self._coordinator.announce_claim()
@@ -361,6 +468,7 @@ class Amf(Service):
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
+        self._ledger.on_table_changed()
         self.sync.on_reload()
         self._takeover.on_reload()
         self._takeover.update_ledger()
@@ -368,6 +476,9 @@ class Amf(Service):
         self._attributes.fail_pending_writes()
         self._commands.pending.on_reload()
         self.local.load(table)
+        self._takeover.stop_times.read()
+        self._fitness.load()
+        self._replicas.on_reload()
         supervisor.on_reload()
         self._outages.clear()
         self.local.resend_reports()
@@ -375,16 +486,26 @@ class Amf(Service):
             self.sync.request_comparison()
         self._coordinator.restart_startup_timer()
         supervisor.reconcile()
+        self._fitness.report_all()
         if status.synchronised:
             if not (table.may_assign and has_all_hellos):
                 supervisor.send_hello()  # the coordinator may be waiting for it
+            self._attributes.resend()
             self._send(Continue())  # its digest also shows the other nodes which file this one has
 
     # Membership changes and synchronisation.
 
+    def on_ring_lost(self) -> None:
+        self.health.is_ring_lost = True
+
     def on_configuration(self, change: Configuration) -> None:
+        self.health.is_ring_lost = False
+        self._dlm_fencing.on_configuration(change)
         # From the transitional configuration on, members may deliver different messages, so units hold still.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
+        self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_are_current
+        if not self.status.participates:
+            self._ledger.on_unreported(self.table.present)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
         self._supervisor.reconcile()
@@ -401,17 +522,30 @@ class Amf(Service):
         return self.sync.send_state()
 
     def sync_activate(self) -> None:
-        status, table = self.status, self.table
-        winner, merged, table.present, status.participates = self.sync.agree()
+        status, table, known = self.status, self.table, self.table.present
+        current = self._ledger.with_current_services
+        winner, merged, table.present, status.participates = self.sync.agree(current)
+        # The members agree on this even without a term, which is not true of the ledger's protocol level.
+        table.merges_settings = table.present <= self.context.members_with(Ledger.id)
         if merged and winner is not None:
             self._merge(winner)
+        if not table.merges_settings:  # a snapshot from release 1.3.4 has no stamps
+            table.admin_stamps = Stamps(table.admin_time)
+            forget_preferences(table)
+        if merged or not table.all_are_current:
+            forget_fitness(table)
+        self._fitness.forget_reports()
         self.sync.finish()
+        if not table.cluster.units:  # an idle member has said so in the ledger's hello, and sends no other
+            self._ledger.on_reported(set(self.context.members) - self._ledger.busy_members)
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
-        self._handshake.start(table.present | table.mismatched if may_be_stale else set())
+        awaited = table.present | table.mismatched if may_be_stale else set()
+        self._handshake.start(awaited, self.sync.members_without_services)
         table.may_assign = False
         self.local.host.notifier.on_membership(table.present)
+        self._replicas.on_new_ring()
         table.mark_all_groups()
-        if len(table.present) > 1:
+        if len(table.present) > 1 or table.present != known:  # rule RETAIN
             updates.lift_retention(table)
         self._supervisor.mismatch.on_agreement()
         if not status.participates:
@@ -439,6 +573,7 @@ class Amf(Service):
         if status.participates:
             self._maintenance.send_newer_admin_state()
         require_confirmations_again(self.table)
+        self.table.troubles.clear()  # snapshots omit them, so the units report them again
         self.local.resend_reports()
 
     def on_synchronised(self) -> None:
@@ -448,10 +583,12 @@ class Amf(Service):
             return
         self.status.synchronised = True
         self._outbox.closed = False
-        if self.table.cluster.units:
+        self._fitness.report_all()  # before the hello, which lets the coordinator assign work
+        if self.table.cluster.units or self.context.nodeid in self._ledger.busy_members:
             self._supervisor.send_hello()
         self._coordinator.announce_claim()
         self._attributes.resend()
+        self._replicas.update()
         self._supervisor.barrier.on_synchronised()
         self._outbox.flush()
         self._supervisor.reconcile()

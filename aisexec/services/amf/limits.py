@@ -7,6 +7,12 @@ from typing import Final
 GROUPS_PER_MESSAGE: Final = 8
 """The most groups to schedule per delivered message. The limit keeps scheduling from delaying the token."""
 
+HEALTH_UNITS_MAX: Final = 128
+"""The most units whose services one HEALTH request judges. The limit keeps it from delaying the token."""
+
+TROUBLE_DELAY: Final = 0.5
+"""Seconds for which a unit's trouble must last before it is reported. Most recoveries are quicker."""
+
 HISTORY_MAX: Final = 200
 """The number of events that the table's history keeps."""
 
@@ -24,6 +30,9 @@ ATTRIBUTE_BYTES_MAX: Final = 4096
 
 ATTRIBUTES_MAX: Final = 10_000
 """The most node attributes in the whole cluster."""
+
+AGENT_ACTIONS_MAX: Final = 256
+"""The most actions that may wait for one OCF resource. Further notifications are skipped."""
 
 STEPS_AT_ONCE_MAX: Final = 100
 """The most steps that a unit may take in a row before it must yield to the event loop."""

@@ -32,7 +32,7 @@ class Go(NamedTuple):
 
     ring: int
     claim: int
-    """A value of `ledger.engine.Claim`: nothing, everything, or only what is already active here."""
+    """A value of `ledger.messages.Claim`: nothing, everything, or only what is already active here."""
 
 
 class EnterPhase(NamedTuple):
@@ -46,6 +46,13 @@ class ReleaseNode(NamedTuple):
 
     ring: int
     nodeid: int
+
+
+class ReleaseUnit(NamedTuple):
+    """One unit of a lost node is known to have stopped, although slower ones may still be stopping."""
+
+    ring: int
+    unit: int
 
 
 class Continue(NamedTuple):
@@ -198,6 +205,91 @@ class ErrorCleared(NamedTuple):
     component: int = 0
 
 
+class FailbackDue(NamedTuple):
+    """A unit on the sender has been a better place for its service for the whole failback delay."""
+
+    unit: int
+
+
+class TroubleReport(NamedTuple):
+    """A unit keeps its assignments although it has a problem, or the problem is over (an empty `reason`).
+
+    Only the health model reads this, so it does not matter that release 1.3.4 takes it for `Continue`.
+    """
+
+    unit: int
+    reason: str = ""
+    has_failed: bool = False
+    """True if a component has failed, and False if its check has failed less often than `fall` allows."""
+
+
+# Replicas.
+
+
+class RecordStatus(NamedTuple):
+    """What a node knows about the record of a group's current replicas."""
+
+    group: int
+    stored: int
+    """The version of the record on the node's disk."""
+    is_certain: bool
+    """True if no absent node can have a newer record than the members have."""
+    remembers: bool
+    """False if the node's disk may have lost the record."""
+
+
+class ReplicaReport(NamedTuple):
+    """The sender's status for each group with one primary. It follows the attributes that it restores."""
+
+    ring: int
+    term: int
+    """The time that identifies the ledger's term within the ring, or 0 if there is no term."""
+    records: tuple[RecordStatus, ...]
+
+
+class Shortfall(IntEnum):
+    """The worst way in which a node is unfit for a service. Higher values are worse."""
+
+    NONE = 0
+    CHECK = 1
+    """A node check fails."""
+    LINK = 2
+    """The network device of a virtual IP is missing, is down or has no carrier."""
+    REQUIRED_CHECK = 3
+    """A node check with `if_all_fail = stop` fails."""
+    NOT_INSTALLED = 4
+    """A systemd unit is missing or masked."""
+
+
+class Fitness(NamedTuple):
+    """How well a node can host one service, whether or not the service runs there."""
+
+    shortfall: Shortfall = Shortfall.NONE
+    weight: int = 0
+    """The sum of the weights of the failing checks."""
+    reason: str = ""
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """A sort key that puts fitter nodes first. All nodes that lack a link are equally useless."""
+        return self.shortfall, self.weight if self.shortfall is Shortfall.CHECK else 0
+
+    @property
+    def is_barred(self) -> bool:
+        """True if the service must not run on the node even if no other node is left."""
+        return self.shortfall >= Shortfall.REQUIRED_CHECK
+
+
+FIT: Final = Fitness()
+
+
+class FitnessReport(NamedTuple):
+    """The fitness of the sender for one of its units has changed, or has been checked again."""
+
+    unit: int
+    fitness: Fitness
+
+
 # Operators and OCF agents.
 
 
@@ -256,13 +348,15 @@ class AgentNotified(NamedTuple):
 
 UnitReport = (
     AssignmentDone | StepPending | UnitPresence | ComponentPresence | UnitFailed | ErrorReported
-    | ErrorCleared
+    | ErrorCleared | FailbackDue | TroubleReport
 )  # fmt: skip
 
 AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
+    | ReplicaReport
+    | FitnessReport | ReleaseUnit
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

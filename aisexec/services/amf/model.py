@@ -9,15 +9,20 @@ with different digests do not run services together, so a rename would break rol
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
+
+from aisexec.services.programs import DLM_AGENT
 
 ALL: Final = 0
 """The value that means "no limit" for a number of copies or assignments."""
 
 OCF_ROOT: Final = "/usr/lib/ocf"
 """The directory of OCF resource agents and their shell libraries."""
+
+META: Final = "OCF_RESKEY_CRM_meta_"
+"""The prefix of the environment variables that hold an OCF resource's meta attributes."""
 
 
 def added(default: Any) -> Any:
@@ -113,6 +118,109 @@ class Check(NamedTuple):
     duration: float = 5.0
 
 
+class CheckOptions(NamedTuple):
+    """How a component's check is run and judged."""
+
+    fall: int = 1
+    """The number of consecutive failures after which the component has failed."""
+    rise: int = 1
+    """The number of consecutive successes after which the component has started."""
+    user: str = ""
+    """The NAME or NAME:GROUP that the check runs as. Empty means the component's user."""
+
+
+DEFAULT_CHECK_OPTIONS: Final = CheckOptions()
+
+
+class NodeCheck(NamedTuple):
+    """A test of a node, which runs on every node that could host the service: a command, or else a link."""
+
+    name: str
+    """The name in amf.conf, or an empty string for the link of a virtual IP."""
+    argv: tuple[str, ...] = ()
+    link: str = ""
+    address: str = ""
+    """A virtual IP, whose network selects the device if `link` is empty."""
+    period: float = 2.0
+    timeout: float = 5.0
+    fall: int = 1
+    rise: int = 1
+    user: str = ""
+    weight: int = 1
+    """A service prefers the nodes on which the weights of its failing checks have the lowest sum."""
+    stops: bool = False
+    """True if the service must not run where the check fails, even if no other node is left."""
+
+
+LINK_CHECK: Final = NodeCheck("", period=0.25, fall=3, rise=5)
+"""The defaults for a link: it has failed after half a second, and has recovered after one second."""
+
+
+class LocalState(Enum):
+    """The state of a service on one node, as its hooks see it."""
+
+    ACTIVE = "active"
+    STANDBY = "standby"
+    """The service is not active here, and this node could take over."""
+    STOPPED = "stopped"
+    FAILED = "failed"
+
+
+HOOK_TIMEOUT: Final = 30.0
+
+
+class Hook(NamedTuple):
+    """A command that runs on a node after a service has entered a state there."""
+
+    state: LocalState | None
+    """None stands for every state."""
+    argv: tuple[str, ...]
+    user: str = ""
+    timeout: float = HOOK_TIMEOUT
+
+
+class EventKind(Enum):
+    """The kinds of event that alerts report."""
+
+    SERVICE_MOVED = "service_moved"
+    SERVICE_FAILED = "service_failed"
+    SERVICE_UNKNOWN = "service_unknown"
+    SERVICE_DEGRADED = "service_degraded"
+    SERVICE_RECOVERED = "service_recovered"
+    SERVICE_STOPPED = "service_stopped"
+    SERVICE_STARTED = "service_started"
+    NODE_LOST = "node_lost"
+    NODE_LEFT = "node_left"
+    NODE_FENCED = "node_fenced"
+    NODE_RETURNED = "node_returned"
+    QUORUM_LOST = "quorum_lost"
+    QUORUM_REGAINED = "quorum_regained"
+    TEST = "test"
+
+    @property
+    def topic(self) -> str:
+        """The first word of the name, which selects all such events in amf.conf."""
+        return self.value.partition("_")[0]
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Alert(Described):
+    """A command or a webhook that is told of events. Only its name may be shown: the rest can be secret."""
+
+    name: str
+    argv: tuple[str, ...] = ()
+    url: str = ""
+    recipients: tuple[str, ...] = ()
+    """The command runs once for each recipient, or once if there is none."""
+    headers: tuple[tuple[str, str], ...] = ()
+    env: tuple[tuple[str, str], ...] = ()
+    events: tuple[EventKind, ...] = ()
+    """The kinds of event to send. Empty means all."""
+    user: str = ""
+    timeout: float = 30.0
+    timestamp_format: str = "%H:%M:%S.%06N"
+
+
 class Allowance(NamedTuple):
     """A rate limit: at most `most` events within `period` seconds, counted from the first event."""
 
@@ -177,11 +285,30 @@ class Component(Described):
     """True if the component runs in a standby unit as well as in an active one."""
     promotes: bool = added(False)
     """True if the component is a replica: its OCF agent promotes it when the unit becomes active."""
+    timeouts: tuple[tuple[str, float], ...] = added(())
+    """The timeouts of an OCF agent's actions other than start and stop, by action."""
     on_demand: bool = added(False)
     """True if the proxy starts the component only when it gets an active assignment.
 
     The SA Forum calls such a component non-pre-instantiable.
     """
+
+    @property
+    def wants_notifications(self) -> bool:
+        """True if the agent is told of the starts, stops and role changes of its copies."""
+        return dict(self.env).get(f"{META}notify", "true" if self.promotes else "false") == "true"
+    check_options: CheckOptions = added(DEFAULT_CHECK_OPTIONS)  # noqa: RUF009
+
+    @property
+    def setup(self) -> Component:
+        """The component without its check. A running component is restarted only if this changes."""
+        recovery = Recovery.COMPONENT_RESTART if self.kind is Kind.ADDRESS else self.recovery
+        return replace(self, check=None, check_options=DEFAULT_CHECK_OPTIONS, timeouts=(), recovery=recovery)
+
+    @property
+    def is_dlm(self) -> bool:
+        """True if the component runs dlm_controld, which abandons its locks when the daemon exits."""
+        return self.instantiate[:1] == (DLM_AGENT,)
 
     @property
     def systemd_unit(self) -> str:
@@ -191,7 +318,12 @@ class Component(Described):
 
     @property
     def key(self) -> str:
-        """A hash of the component's settings. A restarted daemon uses it to detect changed settings."""
+        """A hash of the component's setup. A restarted daemon uses it to detect changed settings."""
+        return self.setup.full_key
+
+    @property
+    def full_key(self) -> str:
+        """A hash of all settings, which is the key that release 1.3.4 leaves with the guard."""
         from hashlib import blake2b  # imported late, because most nodes have no amf.conf
 
         return blake2b(repr(self).encode("utf-8", "surrogateescape"), digest_size=8).hexdigest()
@@ -281,6 +413,28 @@ class Group(Described):
     """The groups that must be active on a node for this group to run there (`with` in amf.conf)."""
     needs: tuple[int, ...] = added(())
     """The groups that start before this one and stop after it (`after` in amf.conf)."""
+    node_checks: tuple[NodeCheck, ...] = added(())
+    optional: bool = added(False)
+    """True if the groups in `beside` stay where they are when this group cannot run there."""
+    apart: tuple[int, ...] = added(())
+    """The groups that this one gives way to, and is never active beside. The relation has no cycles."""
+    prefers_apart: tuple[int, ...] = added(())
+    """The groups that this one gives way to if it has another node (`prefer_apart` in amf.conf)."""
+    failback: float | None = added(None)
+    """The time for which a preferred node must be usable before the group returns to it. None means never."""
+    enabled: bool = added(True)
+    """False if the group is defined but must not run."""
+    hooks: tuple[Hook, ...] = added(())
+
+    @property
+    def is_single_copy(self) -> bool:
+        """True if all the work of the group is on one node."""
+        return self.redundancy is Redundancy.TWO_N and self.active == 1
+
+    @property
+    def avoided(self) -> tuple[int, ...]:
+        """The groups that this one gives way to, strictly or by preference."""
+        return self.apart + self.prefers_apart
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -305,6 +459,7 @@ class Cluster(Described):
     groups: tuple[Group, ...] = ()
     units: tuple[Unit, ...] = ()
     instances: tuple[Instance, ...] = ()
+    alerts: tuple[Alert, ...] = added(())
 
 
 NOTHING: Final = Cluster()

@@ -76,9 +76,9 @@ def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
     return [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0)), *nodes, *named]
 
 
-def name_of_entity(cluster: Cluster, named: EntityRef) -> str:
-    """Return the name under which `find_entity` finds an entity: its DN, or the id of a node."""
-    return next((full for full, _, one in _all(cluster) if one == named), "")
+def names_of_entities(cluster: Cluster) -> dict[EntityRef, str]:
+    """Return the name under which `find_entity` finds each entity: its DN, or the id of a node."""
+    return {one: full for full, _, one in _all(cluster)}
 
 
 def units_of(cluster: Cluster, named: EntityRef) -> list[int]:

@@ -43,10 +43,12 @@ from aisexec_ipc.layouts.cmap import (
 Handler = Callable[[Client, CmapClient, bytes], None]
 
 NOTHING = StoredValue(0, b"")
-FOR_ROOT = re.compile(r"logging\.(?:.*\.)?logfile|uidgid\..*")
-"""Keys that only root may change: they name files that the daemon writes, or grant access to users."""
-SECRET = "totem.key"
-"""The key that holds the cluster's secret. It gives root access to all nodes, so only root can see it."""
+FOR_ROOT = re.compile(r"logging\.(?:.*\.)?logfile|uidgid\..*|(?:amf|nodelist\.node\.[^.]*)\.fence.*")
+"""Keys that only root may change: they name files that the daemon writes or commands that it runs, or grant
+access to users.
+"""
+SECRET = re.compile(r"totem\.key|(?:amf|nodelist\.node\.[^.]*)\.fence|amf\.fence_device\..*")
+"""Keys that only root can see: the cluster's secret, and the settings that may contain fence passwords."""
 
 
 class CmapRequests:
@@ -133,7 +135,7 @@ class CmapRequests:
         """Respond with a value, padded to the caller's buffer size. A size of 0 asks only for the length."""
         request = GET_REQUEST.unpack(message)
         key, room = name(key_name(request)), request.value_len
-        value = None if client.uid and key == SECRET else state.view.get(key)
+        value = None if client.uid and SECRET.fullmatch(key) else state.view.get(key)
         if value is None or 0 < room < len(value.data):
             error = CsError.NOT_EXIST if value is None else CsError.INVALID_PARAM
             answer = GetResponse(CmapResponse.GET, GET_RESPONSE.size, error, 0, 0)
@@ -161,7 +163,7 @@ class CmapRequests:
         key, size, kind, error = None, 0, 0, CsError.BAD_HANDLE
         if iteration is not None:
             key, error = state.view.next_key(iteration.last, iteration.prefix), CsError.NO_SECTIONS
-            if client.uid and key == SECRET:
+            while client.uid and key is not None and SECRET.fullmatch(key):
                 key = state.view.next_key(key, iteration.prefix)
             if key is not None:
                 iteration.last, error = key, CsError.OK
@@ -202,7 +204,7 @@ class CmapRequests:
         self._respond_handle(client, CmapResponse.TRACK_ADD, error, handle)
 
     def _notify(self, client: Client, inst: int, change: Change) -> None:
-        if client.uid and change.key == SECRET:
+        if client.uid and SECRET.fullmatch(change.key):
             return
         if change is not self._last_change:
             self._last_change = change

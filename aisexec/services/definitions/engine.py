@@ -50,6 +50,8 @@ class Definitions(Service):
         self._is_authenticated = context.options.authenticated
         self._is_synchronised = False
         self._is_reload_requested = False
+        self._committed = 0
+        """The generation at which `aisctl config apply` committed `_file`, until that is in use. Else 0."""
         self._ring_seq = 0
         self._exchange: Exchange | None = None
         self._votes: dict[int, Vote] = {}
@@ -96,6 +98,8 @@ class Definitions(Service):
         is_new = document.fingerprint != self._held.fingerprint
         self._generation, self._held = generation, document
         self._persist()
+        if document.fingerprint == self._file.fingerprint:
+            self._committed = 0
         if is_new:
             source = "this node's amf.conf" if self.is_file_in_use else "the cluster"
             self.context.log(LOG_NOTICE, f"Now using the service definitions from {source}")
@@ -113,9 +117,18 @@ class Definitions(Service):
 
     # Reloads.
 
-    def reload(self, new: Reconfiguration) -> None:
-        """Apply a reloaded configuration, except that its amf.conf has to win a vote first."""
-        self._file = document_of(new.options.amf)
+    @property
+    def generation(self) -> int:
+        """The generation of the definitions that the ring uses."""
+        return self._agreed.generation
+
+    def reload(self, new: Reconfiguration, committed: int = 0) -> None:
+        """Apply a reloaded configuration, except that its amf.conf has to win a vote first.
+
+        `committed` is the generation of a file that the cluster has distributed. The request to use such a
+        file outlasts membership changes, unless newer definitions turn up.
+        """
+        self._file, self._committed = document_of(new.options.amf), committed
         self._is_authenticated &= new.options.authenticated
         if not self.is_shared:
             self._held = self._file
@@ -153,7 +166,10 @@ class Definitions(Service):
             return False
         nodes = options.addresses or [node.nodeid for node in self._held.cluster.nodes]
         is_complete = set(nodes) <= set(context.members)
-        return (context.quorate or not options.votequorum) and (is_complete or self._is_reload_requested)
+        if self._agreed.is_removal:  # the file of a node that missed the removal must not undo it
+            is_complete &= all(vote.file != NO_FILE for vote in self._votes.values())
+        is_requested = self._is_reload_requested or self._committed > self._agreed.generation
+        return (context.quorate or not options.votequorum) and (is_complete or is_requested)
 
     @property
     def wants_token(self) -> bool:
@@ -218,6 +234,8 @@ class Definitions(Service):
         """Return this ring's exchange. It is created on first use, when quorum has been decided."""
         if self._exchange is None:
             version = Version(self._generation, self._held.fingerprint)
+            if version.fingerprint == NO_FILE:  # a node that merely has no file does not compete
+                version = self._agreed if self._agreed.is_removal else NO_VERSION
             own = Announce(self._ring_seq, version, self._file.fingerprint, self.context.quorate)
             self._sent_vote = own.file, False
             copies = self._is_authenticated
@@ -246,6 +264,7 @@ class Definitions(Service):
         exchange, self._exchange = self._current_exchange(), None
         self.is_shared = self._all_take_part
         if not self.is_shared:
+            self._agreed = NO_VERSION if self._agreed.is_removal else self._agreed
             self._use(0, self._file)
             return
         self._agreed = exchange.winner

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence, Set
 from typing import Final
 
 from aisexec.services.definitions import codec
-from aisexec.services.definitions.document import Document, unpack_document
+from aisexec.services.definitions.document import EMPTY, Document, unpack_document
 from aisexec.services.definitions.limits import DEFINITIONS_BYTES_MAX, PART_BYTES
 from aisexec.services.definitions.messages import NO_FILE, Announce, Part, Version
 
@@ -55,7 +55,7 @@ class Exchange:
     @property
     def _donor(self) -> int | None:
         """The member whose definitions win: the newest, then those in service, then the commonest."""
-        used = {n: one for n, one in self.announcements.items() if one.version.fingerprint != NO_FILE}
+        used = {n: one for n, one in self.announcements.items() if one.version != NO_VERSION}
         fingerprints = [one.version.fingerprint for one in used.values()]
 
         def precedence(nodeid: int) -> tuple[int, bool, int, int]:
@@ -79,7 +79,7 @@ class Exchange:
     def winning_document(self) -> Document:
         """Return the winning definitions. Raise ValueError with the reason if this node cannot have them."""
         wanted = self.winner.fingerprint
-        for document in (self._held, self._file):
+        for document in (self._held, self._file, EMPTY):
             if document.fingerprint == wanted:
                 return document
         if not self._copies:

@@ -21,6 +21,11 @@ class Version(NamedTuple):
     fingerprint: bytes
     """A 256-bit hash of the encoded definitions."""
 
+    @property
+    def is_removal(self) -> bool:
+        """True if the cluster has agreed to have no services, which differs from merely lacking a file."""
+        return self.fingerprint == NO_FILE and self.generation > 0
+
 
 class Announce(NamedTuple):
     """Tells the members of a new ring which definitions the sender uses and which its amf.conf has."""

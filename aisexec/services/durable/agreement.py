@@ -88,7 +88,7 @@ class Agreement:
 
     @property
     def _forced(self) -> bool:
-        """True if an operator has given up the absent nodes with `aisexec-state go-on`."""
+        """True if an operator has given up the absent nodes with `aisctl state go-on`."""
         return any(one.forced for one in self.statuses.values())
 
     def on_status(self, nodeid: int, status: Status) -> None:

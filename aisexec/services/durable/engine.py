@@ -25,8 +25,8 @@ from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, S
 from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View
 from aisexec.services.durable.writer import Writer
-from aisexec.services.ledger.engine import Claim, Ledger
-from aisexec.services.ledger.messages import UNLISTED, Use
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import UNLISTED, Claim, Use
 from aisexec.services.ledger.voters import voters
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
@@ -164,7 +164,7 @@ class Durable(Service):
         self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
             self._forced = True
-            line = f"Resuming durable state without {format_nodes(nodes)} (forced by aisexec-state go-on)"
+            line = f"Resuming durable state without {format_nodes(nodes)} (forced by aisctl state go-on)"
             self.context.log(LOG_WARNING, line)
             self._send_status()
 
@@ -338,7 +338,7 @@ class Durable(Service):
         if nodes:
             warning = (
                 f"Durable state is waiting for {format_nodes(nodes)}, which may have newer data."
-                " If that data is permanently lost, run: aisexec-state go-on"
+                " If that data is permanently lost, run: aisctl state go-on"
             )
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(" ".join(map(str, sorted(agreement.unconfigured))))

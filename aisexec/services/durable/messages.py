@@ -33,7 +33,7 @@ class Status(NamedTuple):
     wanted: bool = False
     """True if the sender has durable state or needs to create some."""
     forced: bool = False
-    """True if an operator has run `aisexec-state go-on` on the sender."""
+    """True if an operator has run `aisctl state go-on` on the sender."""
     failing: bool = False
     """True if the sender cannot write its journal."""
 

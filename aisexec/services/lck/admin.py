@@ -26,7 +26,7 @@ from aisexec_ipc.layouts.sa import SaName, name_of, pack_name
 
 
 class AdminRequests:
-    """Handlers for the calls behind `aisexec-lck list` and `aisexec-lck release`."""
+    """Handlers for the calls behind `aisctl lock list` and `aisctl lock release`."""
 
     def __init__(self, context: Context, table: Table, outbox: Outbox) -> None:
         self._context = context

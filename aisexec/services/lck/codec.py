@@ -30,7 +30,7 @@ from aisexec.services.lck.messages import (
     Unlock,
 )
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.messages import Claim
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError

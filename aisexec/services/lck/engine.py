@@ -41,8 +41,8 @@ from aisexec.services.lck.requests import GrantPolicy, Requests
 from aisexec.services.lck.sessions import Session
 from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease import Lease
-from aisexec.services.ledger.engine import Claim, Ledger
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Claim, Use
 from aisexec.services.messages import exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.serials import MICROSECOND, Key
@@ -74,13 +74,6 @@ class Lck(Service):
         self._outbox = Outbox(context)
         limits = read_limits(context.map)
         self._quarantine = Quarantine(self.table)
-        policy = GrantPolicy(
-            self._can_rely_on_grants,
-            lambda lock: self._quarantine.withholds(lock, context.now),
-            self._reconcile,
-            lambda: self._lease.seconds if self._may_be_replaced else None,
-        )
-        self._requests = Requests(context, self.table, self._outbox, limits, policy)
         self._lease = Lease(
             context,
             lambda: ledger.lease,
@@ -88,6 +81,15 @@ class Lck(Service):
             lambda number: self._outbox.send(RenewLease(context.wall_time, number)),
             self._on_lease_expired,
         )
+        policy = GrantPolicy(
+            self._can_rely_on_grants,
+            lambda lock: ledger.has_stopping_clients or self._quarantine.withholds(lock, context.now),
+            self._reconcile,
+            lambda: self._lease.seconds if self._may_be_replaced else None,
+            self._lease.start,
+        )
+        self._requests: Requests = Requests(context, self.table, self._outbox, limits, policy)
+        ledger.lock_clients_stop_at = lambda: max(self._requests.stopping_until, self._quarantine.stops_at)
         self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
         self._lost: set[int] = set()
         """The absent nodes that have resources open in the table."""
@@ -259,10 +261,14 @@ class Lck(Service):
         for held, by in blocking:
             if held.key.nodeid == here:
                 self._requests.notify_blocking(held, by)
-        if self._requests.has_holders:
-            self._lease.start()
+        self._resume_lease()
         if self.table.locks:
             self._reserve_numbers(self.table.number)
+
+    def _resume_lease(self) -> None:
+        """Check a lease again that expired while no other node could take the locks over."""
+        if self._requests.has_holders:
+            self._lease.start()
 
     def _reconcile(self) -> None:
         """Bring local clients' view of their locks into line with the table."""
@@ -294,6 +300,7 @@ class Lck(Service):
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
         if not self._synchronised or self._ledger.is_deciding:
             return
+        self._resume_lease()
         held_back, self._outbox.closed = self._outbox.closed, False
         if self._is_coordinator:
             ahead = self.context.newest_quorum.epoch_offset(self._ring_seq) if self.context.quorate else 0
@@ -313,12 +320,15 @@ class Lck(Service):
         if not is_current or nodeid != min(table.present, default=0):
             return
         allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
+        self._quarantine.on_all_synchronised()
         if message.epoch_offset:
             self.context.newest_quorum.on_offset(self._ring_seq, message.epoch_offset)
         if allowed and not own and self._ledger.has_provider:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._lease.valid = allowed
-        table.set_granting(message.time, allowed=allowed, own=own)
+        # Release 1.3.4 lacks rule SHARED, and all members must compute the same table.
+        upgrades = not table.present <= self._ledger.members
+        table.set_granting(message.time, allowed=allowed, own=own, upgrades=upgrades)
         if allowed:
             self._log_lost_nodes()
         self._expire_released()
@@ -365,7 +375,7 @@ class Lck(Service):
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if known or self._ledger.is_two_node or self._ledger.fencing.config.command:
+        if known or self._ledger.is_two_node or self._ledger.fencing.config.is_configured:
             self._leaving.begin()
             return True
         return False
@@ -403,6 +413,7 @@ class Lck(Service):
         return map(pack_entry, self._entries())
 
     def _entries(self) -> Iterator[Entry]:
+        self._exchange.prefer(self._ledger.with_current_tables)
         for resource in self.table.resources.values():
             for opened, locks in resource.opens.items():
                 if not locks:
@@ -422,7 +433,7 @@ class Lck(Service):
             return lock
         nodeid, states, sent = lock.key.nodeid, self._exchange.announcements, copy(lock)
         if nodeid in self._staying:
-            sent.orphan &= self._exchange.quorate_ring <= self._quorate_ring
+            sent.orphan &= self._exchange.quorate_ring <= states[self.context.nodeid].quorate_ring
         elif nodeid in states:
             is_new = bool(self._quorate_ring and not states[nodeid].quorate_ring)
             sent.orphan |= is_new or not self._ledger.has_provider
@@ -442,6 +453,7 @@ class Lck(Service):
         """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
         table = self.table
         known, table.present = table.present, self.context.members_with(SERVICE)
+        self._exchange.prefer(self._ledger.with_current_tables)
         versions = self._exchange.versions()
         if len(versions) > 1:
             pair = self.context.options.quorum.two_node
@@ -449,9 +461,10 @@ class Lck(Service):
             table.replace(merge(versions, keeps_absent=self._ledger.has_provider, keeps_own=pair))
             self._close_again(left)
             self._quarantine.on_merge(versions)
+            self._requests.report_dropped()
         else:
             self._quarantine.on_nodes_lost(known - table.present)
-        if len(table.present) > 1:
+        if len(table.present) > 1 or table.present != known:  # rule RETAIN
             table.restricted_to = None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
         self._unseen_grants = 0

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.messages import Claim
 from aisexec.services.serials import Key
 
 SERVICE: Final = 21
@@ -76,7 +76,7 @@ class CheckDeadlock(NamedTuple):
 
 
 class ForceRelease(NamedTuple):
-    """Revokes the locks that one process holds on the resource `name` (`aisexec-lck release`)."""
+    """Revokes the locks that one process holds on the resource `name` (`aisctl lock release`)."""
 
     time: int
     name: bytes

@@ -1,9 +1,10 @@
 """Quarantines resources on which a client may still be using a lock that the table does not show.
 
-This happens in two ways:
+This happens in three ways:
 
 * A lost node may have granted its own client's request just before the ring broke. The survivors deliver the
   same request in the transitional configuration, where nothing is granted.
+* A merge has dropped the lock of a node that is absent, or that is lost before it has installed the result.
 * A client whose lock was dropped by a merge needs time to stop.
 
 The table still grants a quarantined resource to the next waiter, because the table must stay identical on all
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence, Set
+from copy import copy
 
 from aisexec.services.exchange import Version
 from aisexec.services.lck.messages import Entry
@@ -32,6 +34,8 @@ class Quarantine:
         """The lock requests that the table has rejected since the ring broke."""
         self._requests: dict[bytes, dict[Key, Lock]] = {}
         """Requests that a lost node may have granted to its own clients, by resource name."""
+        self._dropped: list[tuple[bytes, Lock]] = []
+        """The members' locks that a merge has dropped, until those members have certainly installed it."""
         self._stopping_until: dict[bytes, float] = {}
         """For each resource whose holder a merge has dropped, the time until which it may still be in use."""
 
@@ -47,10 +51,12 @@ class Quarantine:
         requests. `staying` holds the members that were also in this node's previous ring.
         """
         known = ((name, lock) for name, locks in self._requests.items() for lock in locks.values())
-        for name, lock in (*known, *self._refused):
+        for name, lock in (*known, *self._refused, *self._dropped):
             is_theirs = lock.key.nodeid not in staying and self._is_opened(name, lock)
-            if is_theirs and not lock.number and lock.key not in self._table.locks:
-                yield Entry(name, lock.opened, lock)
+            if is_theirs and lock.key not in self._table.locks:
+                request = copy(lock)
+                request.number, request.orphan = 0, False
+                yield Entry(name, lock.opened, request)
 
     def on_nodes_lost(self, nodes: Set[int]) -> None:
         """Quarantine the requests of `nodes`, which are missing from the new ring."""
@@ -65,6 +71,7 @@ class Quarantine:
             for name, lock in theirs
             if not any(LckMode.EXCLUSIVE in (mode, lock.mode) for mode in modes[name])
         )
+        self._add(self._dropped)
 
     def on_merge(self, versions: Sequence[Version[Entry]]) -> None:
         """Update the quarantine after a merge has replaced the table.
@@ -73,18 +80,29 @@ class Quarantine:
         been granted.
         """
         received = [(name, lock, one.members) for one in versions for name, _, lock in one.entries if lock]
-        self._add([*self._take_refused(), *((name, lock) for name, lock, _ in received)])
+        self._add([*self._take_refused(), *self._dropped, *((name, lock) for name, lock, _ in received)])
+        self._dropped = []
         # Clients of a restarted node lost their connections, so they already know that their locks are gone.
         new = {nodeid for one in versions if not one.quorate_ring for nodeid in one.members}
         for name, lock, members in received:
             is_used = lock.number and not lock.orphan and lock.key.nodeid in new | members
             if is_used and lock.key not in self._table.locks:
                 self._stopping_until[name] = math.inf
+                self._dropped.append((name, lock))
+
+    def on_all_synchronised(self) -> None:
+        """Note that every member has installed the table, and has told its clients of dropped locks."""
+        self._dropped = []
 
     def on_synchronised(self, now: float) -> None:
-        """Start the grace period for clients whose locks a merge has dropped. They are notified only now."""
+        """Start the grace period for clients whose locks a merge has dropped."""
         stopping = self._stopping_until.items()
         self._stopping_until = {name: min(until, now + STOPPING) for name, until in stopping if until > now}
+
+    @property
+    def stops_at(self) -> float:
+        """The time until which a client on any node may still be using a lock that a merge has dropped."""
+        return max(self._stopping_until.values(), default=-math.inf)
 
     def on_node_expired(self) -> None:
         """End the quarantine for the requests of lost nodes whose leases have expired."""

@@ -18,6 +18,7 @@ from aisexec.services.lck.messages import CheckDeadlock, Close, Escalate, LockRe
 from aisexec.services.lck.outbox import Outbox
 from aisexec.services.lck.sessions import Holder, Opened, PendingLock, Reply, Session
 from aisexec.services.lck.table import Lock, Result, Table
+from aisexec.services.lease_length import STOPPING
 from aisexec.services.serials import Key
 from aisexec.services.tickets import Tickets
 from aisexec.services.timers import Alarm
@@ -57,6 +58,8 @@ WITHHELD_RETRY: Final = 0.05
 """Seconds between checks whether a withheld grant can be reported to its client."""
 
 LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.NOTIFY_HOLDER)
+NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
+MODES = frozenset(map(int, LckMode))
 
 ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
     Result.GRANTED: (CsError.OK, LckStatus.GRANTED),
@@ -85,6 +88,8 @@ class GrantPolicy(NamedTuple):
     """Calls `Requests.reconcile` and delivers the resulting notifications."""
     seconds_left: Callable[[], float | None]
     """Returns the seconds left on the lease, or None if locks stay valid until they are revoked."""
+    start_lease: Callable[[], None]
+    """Starts the lease's timer, which stops whenever it finds no holder."""
 
 
 class Requests:
@@ -116,6 +121,8 @@ class Requests:
         self.timed_out = 0
         self.deadlocks = 0
         self.lost = 0
+        self.stopping_until = float("-inf")
+        """The time until which a client that was told of a loss may still be using its lock."""
 
     def handlers(self) -> Mapping[int, Request]:
         """Return the request handlers by request id."""
@@ -165,6 +172,7 @@ class Requests:
         ticket = self._tickets.on_disconnect(client.id)
         if (pending := self._pending.pop(ticket, None)) is not None:
             self._tickets.drop(ticket)
+            self._timeouts.cancel(ticket)
             pending.session.locks.pop(pending.lock, None)
             self._send_unlock(ticket)
 
@@ -255,7 +263,7 @@ class Requests:
         serial = self._outbox.next_serial()
         client = session.client
         session.locks[request.lock] = serial
-        if not request.flags & LckFlag.NO_QUEUE:
+        if not request.flags & NO_QUEUE:
             self._timeouts.set(request.timeout / SECOND, serial)
         outgoing = LockRequest(
             self._context.wall_time,
@@ -281,11 +289,11 @@ class Requests:
         nothing = LckStatus.WAITS
         if opened is None:
             return CsError.BAD_HANDLE, nothing
-        if request.mode not in tuple(LckMode) or request.lock in session.locks:
+        if request.mode not in MODES or request.lock in session.locks:
             return CsError.INVALID_PARAM, nothing
         if request.flags & ~LOCK_FLAGS:
             return CsError.BAD_FLAGS, nothing
-        if request.timeout <= 0 and not request.flags & LckFlag.NO_QUEUE:
+        if request.timeout <= 0 and not request.flags & NO_QUEUE:
             return CsError.TIMEOUT, nothing
         uncollected = self._tickets.made_by(session.client.id)
         if len(self._table.locks) >= self.limits.locks or len(uncollected) >= LCK_CALLS_MAX:
@@ -362,6 +370,7 @@ class Requests:
             self._tickets.complete(serial, _outcome(LckRequest.WAIT, error, status, number=number))
         if not waits:
             del self._pending[serial]
+            self._timeouts.cancel(serial)
 
     def _notify_granted(self, pending: PendingLock, error: CsError, status: LckStatus, number: int) -> None:
         if pending.session.client.id in self.sessions:
@@ -417,10 +426,11 @@ class Requests:
             self._pending[serial].cancelled = True
 
     def add_holder(self, serial: int, session: Session, lock: int, number: int) -> None:
-        """Record that a local client now holds a lock, with fencing token `number`."""
+        """Record that a local client now holds a lock, with fencing token `number`, under the lease."""
         assert number > 0
         self.granted += 1
         self.holders[serial] = Holder(session, lock, number)
+        self._policy.start_lease()
 
     def drop_holder(self, serial: int) -> None:
         """Forget the holder of the lock with this serial number, if there is one."""
@@ -475,6 +485,7 @@ class Requests:
         session, number, _ = self.holders[serial]
         self._reported_lost.add(serial)
         self.lost += 1
+        self.stopping_until = self._context.now + STOPPING
         notice = LckLostNotice(LckNotice.LOST, LCK_LOST_NOTICE.size, CsError.OK, number)
         self._context.event_at_once(session.client.id, LCK_LOST_NOTICE.pack(notice))
 
@@ -489,7 +500,7 @@ class Requests:
         session.locks.pop(number, None)
 
     def reconcile(self) -> None:
-        """Compare local requests and holders with the table, and report missed grants and losses."""
+        """Compare local requests with the table, and report missed grants."""
         here, table = self._context.nodeid, self._table
         for serial, pending in list(self._pending.items()):
             resource = table.locks.get(Key(here, serial))
@@ -505,8 +516,11 @@ class Requests:
             elif resource is None and pending.withheld and not self._is_leaving:
                 pending.withheld = False  # a merge dropped the grant, so queue the request again
                 self._outbox.send(pending.message._replace(time=self._context.wall_time))
+
+    def report_dropped(self) -> None:
+        """Tell the local holders whose locks a merge has dropped."""
         for serial in list(self.holders):
-            if Key(here, serial) not in table.locks:
+            if Key(self._context.nodeid, serial) not in self._table.locks:
                 self._on_lock_removed(serial, Result.LOST)
 
 

@@ -125,6 +125,8 @@ class Table:
         """False during a membership change, and while this partition is not allowed to grant locks."""
         self.restricted_to: frozenset[bytes] | None = None
         """The only resources that may be granted, or None for no restriction. It is set under Claim.OWN."""
+        self._only_shared: frozenset[bytes] = frozenset()
+        """Those of `restricted_to` that another partition may have granted in shared mode (rule SHARED)."""
         self.present: frozenset[int] = frozenset()
         """The current members. Waiting requests from other nodes are not granted."""
         self.outcomes: list[Outcome] = []
@@ -198,10 +200,10 @@ class Table:
             self.outcomes.append(Outcome(lock, Result.NO_MORE))
         elif self._is_duplicate(resource, lock):
             self.outcomes.append(Outcome(lock, Result.DUPLICATE))
-        elif self._grants(resource) and self._is_free_for(resource, lock):
+        elif self._grants(resource, lock) and self._is_free_for(resource, lock):
             self._grant(resource, lock, lock.since)
         elif lock.flags & LckFlag.NO_QUEUE:
-            is_known = self._grants(resource) or (self.is_granting and resource.held)
+            is_known = self._grants(resource, lock) or (self.is_granting and resource.held)
             self.outcomes.append(Outcome(lock, Result.NOT_QUEUED if is_known else Result.NO_QUORUM))
         elif lock.flags & LckFlag.ORPHAN and any(held.orphan for held in resource.held.values()):
             self.outcomes.append(Outcome(lock, Result.ORPHANED))
@@ -260,14 +262,18 @@ class Table:
                     self._remove(resource, lock, Result.LOST)
             self._serve(resource, time)
 
-    def set_granting(self, time: int, *, allowed: bool, own: bool = False) -> None:
-        """Resume or suspend granting. If `own` is set, grant only resources that members already hold."""
+    def set_granting(self, time: int, *, allowed: bool, own: bool = False, upgrades: bool = False) -> None:
+        """Resume or suspend granting. If `own` is set, grant only resources that members already hold.
+
+        A resource that they share is then granted only in shared mode, unless `upgrades` is set.
+        """
         self.is_granting, self._ungranted_at = allowed, 0
         if not own:
             self.restricted_to = None
         elif self.restricted_to is None:
-            held = filter(self._is_held_by_member, self.resources.values())
+            held = list(filter(self._is_held_by_member, self.resources.values()))
             self.restricted_to = frozenset(resource.name for resource in held)
+            self._only_shared = frozenset(one.name for one in held if not (one.exclusive or upgrades))
         for resource in list(self.resources.values()) if allowed else ():
             self._serve(resource, time)
 
@@ -276,9 +282,10 @@ class Table:
 
         Only holders that asked for waiter notifications are told.
         """
-        first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.NOTIFY_HOLDER else None
-        if first is not None and LckMode.EXCLUSIVE in (lock.mode, first.mode):
-            self.blocking.append(Blocking(lock, first))
+        if resource.waiting and lock.flags & LckFlag.NOTIFY_HOLDER:
+            first = next(iter(resource.waiting.values()))
+            if LckMode.EXCLUSIVE in (lock.mode, first.mode):
+                self.blocking.append(Blocking(lock, first))
 
     def held(self, key: Key) -> Lock | None:
         """Return the lock with this key if it is held and its resource has no waiters, else None."""
@@ -308,8 +315,11 @@ class Table:
     def _is_held_by_member(self, resource: Resource) -> bool:
         return any(lock.key.nodeid in self.present and not lock.orphan for lock in resource.held.values())
 
-    def _grants(self, resource: Resource) -> bool:
-        return self.is_granting and (self.restricted_to is None or resource.name in self.restricted_to)
+    def _grants(self, resource: Resource, lock: Lock) -> bool:
+        if self.restricted_to is None:
+            return self.is_granting
+        is_upgrade = lock.mode == LckMode.EXCLUSIVE and resource.name in self._only_shared
+        return self.is_granting and resource.name in self.restricted_to and not is_upgrade
 
     def _is_duplicate(self, resource: Resource, lock: Lock) -> bool:
         return lock.mode == LckMode.EXCLUSIVE and any(
@@ -323,7 +333,7 @@ class Table:
         resource.
         """
         if not resource.held:
-            return self._next(resource) is None
+            return not resource.waiting or self._next(resource) is None
         if lock.mode == LckMode.EXCLUSIVE or resource.exclusive:
             return False
         return not resource.escalated or any(held.owner == lock.owner for held in resource.held.values())
@@ -347,7 +357,7 @@ class Table:
     def _serve(self, resource: Resource, time: int) -> None:
         if not self.is_granting and resource.waiting:
             self._ungranted_at = max(self._ungranted_at, time)
-        while self._grants(resource) and resource.waiting and (lock := self._next(resource)) is not None:
+        while resource.waiting and (lock := self._next(resource)) and self._grants(resource, lock):
             self._unqueue(resource, lock)
             self._grant(resource, lock, time)
         if not resource.opens and not resource.held:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import struct
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any, Final
 
 from aisexec.services.base import AnomalyError
@@ -15,20 +16,27 @@ from aisexec.services.ledger.messages import (
     BeginTerm,
     ConfirmOff,
     EndTerm,
+    FailedStop,
     Hello,
+    LastRing,
     LedgerFile,
+    Policy,
     Record,
     Stored,
     TermId,
     TermMessage,
     Use,
 )
+from aisexec.services.ledger.voters import VoterSet
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 
 FILE_FORMAT: Final = 1
 
 NODES_MAX: Final = 1024
-"""The most records, absences or escorts in a hello or a file. A ring has at most 384 nodes."""
+"""The most entries in each list of a hello or a file. A ring has at most 384 nodes."""
+
+MILLISECONDS_MAX: Final = 2**31 - 1
+"""The longest time that a message can carry: more than 24 days."""
 
 
 class Function(IntEnum):
@@ -40,19 +48,28 @@ class Function(IntEnum):
     CONFIRM_OFF = 3
     ANNOUNCE_LEASE = 4
     STORED = 5
+    FAILED_STOP = 6
 
 
-_HELLO: Final = struct.Struct("<3Q4I")
-_ESCORT: Final = struct.Struct("<I")
-_RECORD: Final = struct.Struct("<3I2H2I")
-_ABSENCE: Final = struct.Struct("<2I4B")
-_TERM_MESSAGE: Final = struct.Struct("<2Q6I")
-"""The term's id and six numbers, of which a message uses as many as it has fields."""
+_HELLO: Final = struct.Struct("<4Q2H8I")
+_NODE: Final = struct.Struct("<I")
+_VOTES: Final = struct.Struct("<2I")
+_RECORD: Final = struct.Struct("<3I2H7I")
+_ABSENCE: Final = struct.Struct("<Ii5B")
+_TERM_MESSAGE: Final = struct.Struct("<2Q11I")
+"""The term's id and eleven numbers, of which a message uses as many as it has fields."""
 
 HELLO_SIZE: Final = EXEC_HEADER.size + _HELLO.size
 TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
 _U32_MAX: Final = 2**32 - 1
+
+_HAS_NEW_DISK: Final = 1
+_WINS_TIE: Final = 2
+_HAS_COMPLETE_TABLES: Final = 4
+_KEPT_DEVICE_VOTE: Final = 8
+_IS_TWO_NODE: Final = 32
+_RUNS_NO_SERVICES: Final = 64
 
 
 def _with_header(function: Function, body: bytes) -> bytes:
@@ -61,39 +78,72 @@ def _with_header(function: Function, body: bytes) -> bytes:
 
 def encode_hello(hello: Hello) -> bytes:
     """Return the executive message for a hello."""
-    counts = len(hello.escorts), len(hello.records), len(hello.absences)
-    parts = [_HELLO.pack(hello.ring_seq, *hello.last_term, hello.has_new_disk, *counts)]
-    parts += map(_ESCORT.pack, sorted(hello.escorts))
-    for nodeid, (lease_ms, unleased, needed, *rest) in sorted(hello.records.items()):
-        parts.append(_RECORD.pack(nodeid, lease_ms, needed, unleased, *rest))
+    voters, last_ring = hello.voters, hello.last_ring
+    counts = map(len, (hello.escorts, hello.records, hello.absences, voters.votes, last_ring.members))
+    bits = _HAS_NEW_DISK * hello.has_new_disk | _WINS_TIE * hello.wins_tie
+    bits |= _HAS_COMPLETE_TABLES * hello.has_complete_tables | _KEPT_DEVICE_VOTE * hello.kept_device_vote
+    bits |= _IS_TWO_NODE * voters.two_node | _RUNS_NO_SERVICES * hello.runs_no_services
+    totals = (min(votes, _U32_MAX) for votes in (voters.expected, voters.needed, voters.device))
+    rings = hello.ring_seq, *hello.last_term, last_ring.seq
+    parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, *counts)]
+    parts += map(_NODE.pack, sorted(hello.escorts))
+    for nodeid, record in sorted(hello.records.items()):
+        lease_ms, packed, needed, *rest = _record_to_numbers(record)
+        parts.append(_RECORD.pack(nodeid, lease_ms, needed, packed, *rest))
     for nodeid, (wait_ms, *flags) in sorted(hello.absences.items()):
-        parts.append(_ABSENCE.pack(nodeid, min(wait_ms, _U32_MAX), *flags))
+        limited = max(-MILLISECONDS_MAX, min(wait_ms, MILLISECONDS_MAX))
+        parts.append(_ABSENCE.pack(nodeid, limited, *flags))
+    parts += (_VOTES.pack(nodeid, min(votes, _U32_MAX)) for nodeid, votes in voters.votes)
+    parts += map(_NODE.pack, sorted(last_ring.members))
     return _with_header(Function.HELLO, b"".join(parts))
 
 
 def decode_hello(data: bytes) -> Hello:
     """Decode a hello, ignoring any bytes that a later release appends. Raise AnomalyError if it is invalid.
     """
-    ring_seq, term_seq, term_time, has_new_disk, *counts = _HELLO.unpack_from(data, EXEC_HEADER.size)
+    ring_seq, term_seq, term_time, last_seq, bits, *numbers = _HELLO.unpack_from(data, EXEC_HEADER.size)
+    stopping_ms, expected, needed_votes, device, *counts = numbers
     offset, lists = HELLO_SIZE, []
-    for count, layout in zip(counts, (_ESCORT, _RECORD, _ABSENCE), strict=True):
+    for count, layout in zip(counts, (_NODE, _RECORD, _ABSENCE, _VOTES, _NODE), strict=True):
         end = offset + count * layout.size
         if count > NODES_MAX or end > len(data):
             raise AnomalyError(f"ledger hello of {len(data)} bytes announces {count} entries")
         lists.append(list(layout.iter_unpack(data[offset:end])))
         offset = end
-    escorts, records, absences = lists
+    escorts, records, absences, votes, last_members = lists
     return Hello(
         ring_seq,
         TermId(term_seq, term_time),
         frozenset(nodeid for (nodeid,) in escorts),
-        bool(has_new_disk),
+        bool(bits & _HAS_NEW_DISK),
         {
-            n: Record(lease_ms, _use(unleased), needed, *rest)
-            for n, lease_ms, needed, unleased, *rest in records
+            n: _record_from_numbers(lease_ms, flags, needed, *rest)
+            for n, lease_ms, needed, flags, *rest in records
         },
         {n: Absence(wait_ms, _use(cleared), *map(bool, flags)) for n, wait_ms, cleared, *flags in absences},
+        bool(bits & _WINS_TIE),
+        bool(bits & _HAS_COMPLETE_TABLES),
+        bool(bits & _KEPT_DEVICE_VOTE),
+        stopping_ms,
+        VoterSet(tuple(votes), expected, needed_votes, device, bool(bits & _IS_TWO_NODE)),
+        LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members)),
+        bool(bits & _RUNS_NO_SERVICES),
     )
+
+
+def _record_to_numbers(record: Record) -> tuple[int, ...]:
+    flags = int(record.unleased) | int(record.policy) << 8
+    rest = record.disk, record.version, record.lost_with, record.stop_ms, record.reset_ms, record.stop_digest
+    return record.lease_ms, flags, record.needed, record.level, *rest, record.tie_digest
+
+
+@lru_cache(maxsize=NODES_MAX)  # every hello repeats the records of all nodes
+def _record_from_numbers(
+    lease_ms: int, flags: int, needed: int, level: int, disk: int, version: int, *rest: int
+) -> Record:
+    lost_with, *times = rest
+    policy, level = Policy(flags >> 8 & Policy.ALL), level & 0xFFFF
+    return Record(lease_ms, _use(flags), needed, level, disk, version, lost_with, policy, *times)
 
 
 def _use(number: int) -> Use:
@@ -109,12 +159,14 @@ def encode(message: TermMessage) -> bytes:
         case EndTerm():
             function, numbers = Function.END_TERM, ()
         case ConfirmOff():
-            function, numbers = Function.CONFIRM_OFF, (message.nodeid,)
+            function, numbers = Function.CONFIRM_OFF, (message.nodeid, message.is_running)
         case AnnounceLease():
-            function, numbers = Function.ANNOUNCE_LEASE, tuple(message.record)
+            function, numbers = Function.ANNOUNCE_LEASE, _record_to_numbers(message.record)
         case Stored():
             function, numbers = Function.STORED, (message.announcements,)
-    return _with_header(function, _TERM_MESSAGE.pack(*message.term, *(*numbers, *[0] * 6)[:6]))
+        case FailedStop():
+            function, numbers = Function.FAILED_STOP, (message.is_failing,)
+    return _with_header(function, _TERM_MESSAGE.pack(*message.term, *(*numbers, *[0] * 11)[:11]))
 
 
 def decode(function: Function, data: bytes) -> TermMessage:
@@ -125,11 +177,13 @@ def decode(function: Function, data: bytes) -> TermMessage:
         case Function.BEGIN_TERM:
             return BeginTerm(term, bool(first), bool(second))
         case Function.CONFIRM_OFF:
-            return ConfirmOff(term, first)
+            return ConfirmOff(term, first, bool(second))
         case Function.ANNOUNCE_LEASE:
-            return AnnounceLease(term, Record(first, _use(second), third, fourth & 0xFFFF, *rest))
+            return AnnounceLease(term, _record_from_numbers(first, second, third, fourth, *rest))
         case Function.STORED:
             return Stored(term, first)
+        case Function.FAILED_STOP:
+            return FailedStop(term, bool(first))
     assert function is Function.END_TERM
     return EndTerm(term)
 
@@ -146,7 +200,13 @@ def encode_file(ledger: LedgerFile) -> bytes:
 
 
 def _record_to_json(record: Record) -> dict[str, object]:
-    return {**record._asdict(), "unleased": [str(use.name).lower() for use in record.unleased]}
+    saved = {**record._asdict(), "unleased": [str(use.name).lower() for use in record.unleased]}
+    for optional in ("lost_with", "stop_ms", "reset_ms", "stop_digest", "tie_digest"):
+        if not saved[optional]:
+            del saved[optional]
+    if saved.pop("policy"):
+        saved["policy"] = [str(flag.name).lower() for flag in record.policy]
+    return saved
 
 
 def decode_file(content: bytes) -> LedgerFile:
@@ -169,7 +229,10 @@ def _record_from_json(saved: Any) -> Record:
     lease_ms, needed, disk, version = (
         _number(saved[name]) for name in ("lease_ms", "needed", "disk", "version")
     )
-    return Record(lease_ms, unleased, needed, _number(saved["level"], 0xFFFF), disk, version)
+    level, lost_with = _number(saved["level"], 0xFFFF), _number(saved.get("lost_with", 0))
+    policy = Policy(sum({Policy[name.upper()] for name in saved.get("policy", ())}) & Policy.ALL)
+    times = (_number(saved.get(name, 0)) for name in ("stop_ms", "reset_ms", "stop_digest", "tie_digest"))
+    return Record(lease_ms, unleased, needed, level, disk, version, lost_with, policy, *times)
 
 
 def _number(value: object, most: int = _U32_MAX) -> int:

@@ -6,7 +6,8 @@ command-line options, so options in command-line syntax are translated.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 IS_ON: Final = 0
@@ -22,6 +23,36 @@ SHORT: Final = {
 
 SHORT_ALONE: Final = {"P": "lanplus", "x": "ssh", "z": "ssl", "t": "notls", "v": "verbose", "q": "quiet"}
 
+WITHOUT_STATUS: Final = frozenset(
+    {"fence_kdump", "fence_heuristics_ping", "fence_ovh", "fence_rcd_serial", "fence_sbd"}
+)
+"""The agents that cannot tell whether a node is off. The status of fence_sbd shows only that a message has
+been written, and not that the node has had the time to obey it.
+"""
+
+WITHOUT_REBOOT: Final = frozenset({"fence_kdump"})
+"""Those of WITHOUT_STATUS that have only the action `off`."""
+
+UNFENCING: Final = frozenset({"fence_scsi", "fence_mpath"})
+"""The agents that protect nothing until each node has run their action `on` for itself."""
+
+FABRIC: Final = frozenset({"fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"})
+"""The agents that disable a port of a switch, and leave the node running."""
+
+HEURISTICS: Final = frozenset({"fence_heuristics_ping"})
+"""The agents that only decide whether the rest of their level is tried, and do nothing to the node."""
+
+SECRET_OPTION: Final = re.compile(
+    r"(?!.*_(?:script|file|path)$).*(?:pass|secret|token|community|api_?key|access_key).*", re.IGNORECASE
+)
+"""Matches the names of the options whose values are secret."""
+
+HIDDEN: Final = "***"
+
+USAGE_HINT: Final = "for usage"
+"""The end of the line with which agents follow up an error. Only the last line of their output is shown."""
+
+
 class Agent(NamedTuple):
     """A configured fence agent."""
 
@@ -31,15 +62,30 @@ class Agent(NamedTuple):
     action: str
     """The configured action. With `reboot`, the node is powered on again after it has been fenced."""
 
-    def input(self, node: str, own: str, action: str) -> str:
-        """Return the standard input for an action on a node. `own` holds that node's options from the
-        nodelist.
-        """
-        import shlex  # imported late, because most clusters have no fencing
 
-        options = {**self.options, **dict(read_options(shlex.split(own)))}
-        options |= {"action": action, "nodename": node}
-        return "".join(f"{name}={value}\n" for name, value in options.items())
+def agent_input(options: Mapping[str, str], node: str, action: str) -> str:
+    """Return an agent's standard input for an action on a node."""
+    given = {**options, "action": action, "nodename": node}
+    return "".join(f"{name}={value}\n" for name, value in given.items())
+
+
+def hide_secrets(output: str, options: Mapping[str, str]) -> str:
+    """Return an agent's output without the values of secret options.
+
+    Agents also quote the lines that they do not understand, and one of those may be a misspelt `password`.
+    """
+    for name, value in sorted(options.items(), key=lambda option: -len(option[1])):
+        if value and SECRET_OPTION.fullmatch(name):
+            output = output.replace(value, HIDDEN)
+        output = output.replace(f"{name}={value}", f"{name}={HIDDEN}")
+    return output
+
+
+def split_options(line: str) -> dict[str, str]:
+    """Parse a line of options. Raise ValueError for open quotes."""
+    import shlex  # imported late, because most clusters have no fencing
+
+    return dict(read_options(shlex.split(line)))
 
 
 def read_agent(command: str) -> Agent | None:
@@ -47,7 +93,7 @@ def read_agent(command: str) -> Agent | None:
     """
     import shlex  # imported late, because most clusters have no fencing
 
-    if not command.partition(" ")[0].rpartition("/")[2].startswith("fence_"):
+    if not "".join(command.split()[:1]).rpartition("/")[2].startswith("fence_"):
         return None
     program, *words = shlex.split(command)
     options = dict(read_options(words))

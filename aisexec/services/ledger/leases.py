@@ -12,6 +12,7 @@ from functools import reduce
 from typing import Final
 
 from aisexec.services.base import Context
+from aisexec.services.lease_length import UNCONFIRMED_MAX_MS
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.messages import (
     AnnounceLease,
@@ -118,7 +119,9 @@ class Leases:
         self.relied: Record | None = None
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
         self.lease_ms = 0
-        """The length of this node's lease. Until one is confirmed, it is the shortest of any known node."""
+        """The length of this node's lease."""
+        self._is_upgraded = False
+        """True if this node has had no ledger so far, so that no disk has an older record of it."""
         self._given_up = Record()
         """A longer lease that this node's clients may still be using, until `_given_up_timer` fires."""
         self._given_up_timer: Alarm | None = None
@@ -141,6 +144,7 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
+        self._is_upgraded = not (stored.records or stored.has_new_disk)
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -149,6 +153,10 @@ class Leases:
         """Set the record that this node wants. Whatever that gives up ends at once."""
         before = self.wanted
         is_lower = wanted.lease_ms < before.lease_ms or before.unleased not in wanted.unleased
+        is_lower |= before.policy not in wanted.policy
+        is_lower |= wanted.stop_ms < before.stop_ms or wanted.reset_ms < before.reset_ms
+        is_lower |= wanted.stop_digest != before.stop_digest or wanted.tie_digest != before.tie_digest
+        is_lower |= wanted.needed > before.needed > 0
         self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
         if self.relied is not None:
             if wanted.lease_ms < self.relied.lease_ms:
@@ -168,10 +176,10 @@ class Leases:
         self._given_up, self._given_up_timer = Record(), None
         self._update()
 
-    def begin_term(self, term: TermId, records: Mapping[int, Record]) -> None:
-        """Adopt the records of a new term."""
+    def begin_term(self, term: TermId, records: Mapping[int, Record], *, is_own_known: bool) -> None:
+        """Adopt the records of a new term. This node announces its own unless a hello has made it known."""
         self._term, self.records, self.has_new_disk = term, dict(records), False
-        self._announced = records.get(self._context.nodeid)
+        self._announced = records.get(self._context.nodeid) if is_own_known else None
         self._numbers, self._stored_by = {}, {}
         self._in_flight = self._delivered = self._acknowledged = 0
         self._update()
@@ -184,20 +192,28 @@ class Leases:
         here, wanted = self._context.nodeid, self.wanted
         self._extend_lease()
         # The file has what this node wants, so that a restarted daemon asks for maintenance again.
-        self._disk.store(LedgerFile({**self.records, here: wanted}, self.relied, self.has_new_disk))
+        # It keeps a lease that was given up for as long as the guard may enforce it.
+        relied = self.relied
+        if relied is not None and relied.lease_ms < self._given_up.lease_ms:
+            relied = relied._replace(lease_ms=self._given_up.lease_ms)
+        self._disk.store(LedgerFile({**self.records, here: wanted}, relied, self.has_new_disk))
         most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
         # A version that is not on the disk yet could be used again, with other contents, after a crash.
         version = self._disk.stored.records.get(here, Record()).version
         self.records[here] = record = wanted._replace(
             lease_ms=most.lease_ms, unleased=most.unleased, version=version
         )
-        known = (one.lease_ms for one in (wanted, *self.records.values()) if one.lease_ms)
-        self.lease_ms = min(known) if self.relied is None else self.relied.lease_ms
+        self.lease_ms = self._unconfirmed_lease_ms() if self.relied is None else self.relied.lease_ms
         lacks = self.relied != _at_most(wanted, wanted) and here not in self._numbers and not self._in_flight
         if self._term is not None and (record != self._announced or lacks):
             self._announced = record
             self._in_flight += 1
             self._send(AnnounceLease(self._term, record))
+
+    def _unconfirmed_lease_ms(self) -> int:
+        """Rule UNCONFIRMED: return a lease for which others wait, whatever their record of this node says."""
+        shortest = min(one.lease_ms for one in (self.wanted, *self.records.values()) if one.lease_ms)
+        return shortest if self._is_upgraded else min(shortest, UNCONFIRMED_MAX_MS)
 
     def _extend_lease(self) -> None:
         """Rely on this node's latest announcement once it is confirmed."""

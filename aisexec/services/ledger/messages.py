@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import IntFlag
+from enum import IntEnum, IntFlag
 from typing import Final, NamedTuple
+
+from aisexec.services.ledger.voters import VoterSet
 
 SERVICE: Final = 13
 
@@ -13,6 +15,20 @@ LEVEL: Final = 1
 
 UNLISTED: Final = 0
 """The node id that stands for voters which are expected but are not in the nodelist."""
+
+UNKNOWN_TIE: Final = 2**32 - 1
+"""The `Record.tie_digest` of a node whose records disagree. No configuration has it."""
+
+
+class Claim(IntEnum):
+    """What a partition may grant or start. The values are sent in the messages of locks and AMF."""
+
+    NOTHING = 0
+    """It may use what it holds only until its lease expires."""
+    EVERYTHING = 1
+    """It may hand out anything that no absent node holds according to the table."""
+    OWN = 3
+    """It may keep what its members hold, and pass that on among them."""
 
 
 class Use(IntFlag):
@@ -23,6 +39,17 @@ class Use(IntFlag):
     SERVICES = 2
     DURABLE = 4
     ALL = LOCKS | SERVICES | DURABLE
+
+
+class Policy(IntFlag):
+    """A node's settings that decide when other nodes may be taken over."""
+
+    NONE = 0
+    FENCE = 1
+    FENCE_REQUIRED = 2
+    LOCK_TAKEOVER = 4
+    SERVICE_TAKEOVER = 8
+    ALL = FENCE | FENCE_REQUIRED | LOCK_TAKEOVER | SERVICE_TAKEOVER
 
 
 class Record(NamedTuple):
@@ -39,24 +66,59 @@ class Record(NamedTuple):
     """Identifies the node's ledger file. Zero means that this record cannot be compared with others."""
     version: int = 0
     """How often the node has lowered its record, according to that file."""
+    lost_with: int = 0
+    """The node whose replaced disk may have had a longer record, or zero. While there is one, the node of
+    this record counts as unleased (rule NEW_DISK).
+    """
+    policy: Policy = Policy.NONE
+    stop_ms: int = 0
+    """The time that its services may take to stop after its lease has expired."""
+    reset_ms: int = 0
+    """The time after its lease by which its watchdog has reset it, unless its services have stopped. Zero
+    means that it has no armed watchdog (rule WATCHDOG).
+    """
+    stop_digest: int = 0
+    """Identifies the stop times of its single services. Zero means that only `stop_ms` is certain."""
+    tie_digest: int = 0
+    """Identifies what decides an even split for it: a tie breaker or a quorum device. Zero means nothing."""
 
     def join(self, other: Record) -> Record:
         """Return the newer of two records of one node, or else a record that is safe whichever is newer."""
+        return self._newer(other).doubted(self.lost_with).doubted(other.lost_with)
+
+    def doubted(self, nodeid: int) -> Record:
+        """Return this record, given that a longer one may have been lost with the disk of `nodeid`, if any.
+
+        A record names only one such disk. After a second one, it is unleased until its node returns.
+        """
+        if nodeid and self.lost_with not in (0, nodeid):
+            return self.without_lease()
+        return self._replace(lost_with=nodeid or self.lost_with)
+
+    def without_lease(self) -> Record:
+        """Return a record that needs proof until its node returns, whichever other record it is joined with.
+        """
+        return self._replace(unleased=Use.ALL, disk=0, version=0)
+
+    def _newer(self, other: Record) -> Record:
         disk = self.disk if self.disk == other.disk else 0
         if disk and self.version != other.version:
             return max(self, other, key=lambda record: record.version)
         needed = min(filter(None, (self.needed, other.needed)), default=0)
         lease_ms, level = max(self.lease_ms, other.lease_ms), min(self.level, other.level)
-        return Record(
-            lease_ms, self.unleased | other.unleased, needed, level, disk, self.version if disk else 0
-        )
+        unleased, policy = self.unleased | other.unleased, self.policy | other.policy
+        times = max(self.stop_ms, other.stop_ms), max(self.reset_ms, other.reset_ms)
+        version = self.version if disk else 0
+        stop_digest = self.stop_digest if self.stop_digest == other.stop_digest else 0
+        digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else UNKNOWN_TIE
+        return Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
 
 
 class Absence(NamedTuple):
     """What a term knows about a node that is not in its ring."""
 
     wait_ms: int
-    """The time until its lease is over and its clients have stopped."""
+    """The time until its lease is over and its clients have stopped. It is negative once that has passed."""
     cleared: Use = Use.NONE
     """What it is known not to hold, because it has left cleanly or is off."""
     is_suspect: bool = False
@@ -65,6 +127,8 @@ class Absence(NamedTuple):
     """True if its lease was already over while the term lasted."""
     may_have_acted: bool = False
     """True since a blind term: it may even have taken over what the members hold according to the table."""
+    is_cut_off: bool = False
+    """True if a fence has cut it off from storage and has left it running."""
 
 
 class TermId(NamedTuple):
@@ -76,6 +140,13 @@ class TermId(NamedTuple):
 
 
 NO_TERM: Final = TermId(0, 0)
+
+
+class LastRing(NamedTuple):
+    """The last ring since a node started whose term had no rival. Rule FORGET does not erase it."""
+
+    seq: int = 0
+    members: frozenset[int] = frozenset()
 
 
 class Hello(NamedTuple):
@@ -91,7 +162,20 @@ class Hello(NamedTuple):
     records: Mapping[int, Record]
     """The records of all known nodes, including the member's own."""
     absences: Mapping[int, Absence]
-    """The nodes outside this ring that the last term knew of."""
+    """The nodes outside this ring that the last term knew of, and the members that are still suspects."""
+    wins_tie: bool = False
+    """True if this ring has the tie breaker of the member's last majority."""
+    has_complete_tables: bool = False
+    """True if its last term could claim everything, so that its tables showed all that is held."""
+    kept_device_vote: bool = False
+    """True if the quorum device has voted for it without a break since that term."""
+    stopping_ms: int = 0
+    """How much longer clients that it knows of, on any node, may use locks which no table shows."""
+    voters: VoterSet = VoterSet((), 0, 0)
+    """The voters as the member knows them."""
+    last_ring: LastRing = LastRing()
+    runs_no_services: bool = False
+    """True if the member knows that no service runs on it."""
 
 
 class BeginTerm(NamedTuple):
@@ -111,10 +195,12 @@ class EndTerm(NamedTuple):
 
 
 class ConfirmOff(NamedTuple):
-    """A fence device or an operator has confirmed that an absent node is powered off."""
+    """A fence device or an operator has confirmed that an absent node is powered off, or only cut off."""
 
     term: TermId
     nodeid: int
+    is_running: bool = False
+    """True if the device has only cut the node off from storage."""
 
 
 class AnnounceLease(NamedTuple):
@@ -131,7 +217,14 @@ class Stored(NamedTuple):
     announcements: int
 
 
-TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored
+class FailedStop(NamedTuple):
+    """The sender has a service that it cannot stop, or no longer has one. It repeats this in each term."""
+
+    term: TermId
+    is_failing: bool
+
+
+TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored | FailedStop
 
 
 class LedgerFile(NamedTuple):

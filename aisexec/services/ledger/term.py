@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import reduce
 
-from aisexec.services.lease_length import STOPPING
+from aisexec.services.lease_length import STOPPING, UNCONFIRMED_MAX_MS
 from aisexec.services.ledger.messages import NO_TERM, UNLISTED, Absence, BeginTerm, Hello, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet
 
@@ -38,6 +38,10 @@ class Ring:
     voters: VoterSet
     default: Record
     """The record that is assumed for a node that has not announced one."""
+    device_timeout_ms: int = 0
+    """How long a node may count the quorum device's vote after the device has given it to others."""
+    is_rivalled: bool = False
+    """True if absent nodes may have quorum, too, and may be acting on it (rule SUCCESSION)."""
 
 
 @dataclass(slots=True)
@@ -52,8 +56,10 @@ class Term:
     records: dict[int, Record]
     absences: dict[int, Absence]
     """Every node that may exist and is not a member."""
-    may_have_missed_term: bool
-    """True if another partition may have acted on anything that the members did not hold."""
+    voters: VoterSet
+    """The most cautious of the members' voter sets."""
+    unreported: dict[int, Absence]
+    """The members that are suspects until they have reported which services they run (rule REPORT)."""
 
     @property
     def suspects(self) -> set[int]:
@@ -78,11 +84,13 @@ def cautious_voters(voters: VoterSet, records: Mapping[int, Record]) -> VoterSet
 
 def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Term:
     """Return the term that `begin` starts. `hellos` has the ledger of every member that has one."""
-    everything = _joined_records(hellos)
+    everything = joined_records(hellos)
     voters = cautious_voters(ring.voters, everything)
     knowledge, source = _knowledge(begin, hellos, ring, voters)
+    if ring.is_rivalled:
+        knowledge = Knowledge.BLIND
     # Rule INFORMED: a blind term trusts no single member's memory.
-    known: Mapping[int, Absence] = source.absences if knowledge else {}
+    known: Mapping[int, Absence] = _united_absences(source, hellos, ring) if knowledge else {}
     records = dict(source.records) if knowledge else everything
 
     remembered = {nodeid for hello in hellos.values() for nodeid in hello.absences}
@@ -93,14 +101,21 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         absent |= {UNLISTED}
 
     records = {nodeid: records[nodeid] for nodeid in absent & records.keys()}
-    if not knowledge and _may_have_lost_records(hellos, ring, voters):
-        for nodeid in absent - {UNLISTED}:
-            records[nodeid] = records.get(nodeid, ring.default)._replace(unleased=Use.ALL, disk=0)
+    doubted = {nodeid for nodeid, record in records.items() if record.lost_with}
+    may_have_lost_records = not knowledge and _may_have_lost_records(hellos, ring, voters)
+    for nodeid in absent - {UNLISTED} if may_have_lost_records else doubted:
+        # Any member may have the record that was lost, so the source's own is not enough.
+        records[nodeid] = _after_disk_loss(everything.get(nodeid, ring.default), hellos, ring, voters)
+    for nodeid in absent - {UNLISTED} if ring.is_rivalled else ():
+        records[nodeid] = records.get(nodeid, ring.default).without_lease()
     records.update(dict.fromkeys(ring.without_ledger, ring.default))
     records.update({nodeid: hello.records.get(nodeid, Record()) for nodeid, hello in hellos.items()})
 
     # A member that comes from another term brings tables of its own, and the services may prefer those.
     is_merged = any(hello.last_term not in (NO_TERM, source.last_term) for hello in hellos.values())
+    least_wait = 0 if knowledge else wait_ms(Record(_unconfirmed_ms(hellos, records, voters)), ring.default)
+    # Rule OVERLAP: the absent nodes may still count the device's vote, and so renew their leases.
+    overlap = ring.device_timeout_ms if voters.device and not voters.covers(ring.members) else 0
     absences = {}
     for nodeid in absent:
         # Rule PROOF: what is known about an absent node survives only into an informed term.
@@ -109,23 +124,86 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         if before is None:
             # A covered term knows every node that has been in a term, so any other node holds nothing.
             is_new = knowledge is Knowledge.COVERED
-            unknown = Absence(full_wait, is_suspect=True, may_have_acted=not knowledge)
+            wait = overlap + max(full_wait, least_wait)
+            unknown = Absence(wait, is_suspect=True, may_have_acted=not knowledge)
             absences[nodeid] = Absence(0, Use.ALL, has_expired=True) if is_new else unknown
             continue
+        if nodeid in doubted:  # the time counted so far may have been that of too short a lease
+            before = before._replace(wait_ms=full_wait, has_expired=False)
         # Rule EXCLUSIVE: unless the witnesses cover, the other side may believe that it is informed, too.
         is_suspect = before.is_suspect or is_merged or knowledge is not Knowledge.COVERED
         # A quorum device may have let the other side renew its lease until we got the vote.
         keeps_counting = before.has_expired or (knowledge is Knowledge.COVERED and not voters.device)
         absences[nodeid] = before._replace(
-            wait_ms=before.wait_ms if keeps_counting else full_wait, is_suspect=is_suspect
+            wait_ms=before.wait_ms if keeps_counting else max(full_wait, before.wait_ms),
+            is_suspect=is_suspect,
         )
     previous = source.last_term if knowledge else NO_TERM
-    # With a quorum device as their witness, the other nodes need not have waited for our lease.
-    may_have_missed_term = not knowledge or (knowledge is Knowledge.INFORMED and voters.device > 0)
-    return Term(begin.term, ring.members, knowledge, previous, records, absences, may_have_missed_term)
+    unreported = {}
+    for nodeid in hellos.keys() | ring.without_ledger:
+        before = known.get(nodeid, Absence(0))
+        if not knowledge or before.is_suspect:
+            unreported[nodeid] = Absence(
+                0, is_suspect=True, may_have_acted=not knowledge or before.may_have_acted
+            )
+    return Term(
+        begin.term,
+        ring.members,
+        knowledge,
+        previous,
+        records,
+        absences,
+        ring.voters,
+        unreported,
+    )
 
 
-def _joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:
+def suspected_by_witnesses(hellos: Mapping[int, Hello], term: TermId, *, by_epochs: bool) -> set[int]:
+    """Rule UNITE: return the suspects of all witnesses of a term whose table may win.
+
+    A complete table wins against the others, unless the merge goes `by_epochs`, as with release 1.3.4.
+    """
+    witnesses = {nodeid for nodeid, hello in hellos.items() if hello.last_term == term != NO_TERM}
+    if not by_epochs:
+        witnesses = {one for one in witnesses if hellos[one].has_complete_tables} or witnesses
+    absences = (pair for witness in witnesses for pair in hellos[witness].absences.items())
+    return {nodeid for nodeid, absence in absences if absence.is_suspect}
+
+
+def _united_absences(source: Hello, hellos: Mapping[int, Hello], ring: Ring) -> dict[int, Absence]:
+    known = dict(source.absences)
+    suspects = suspected_by_witnesses(hellos, source.last_term, by_epochs=bool(ring.without_ledger))
+    for nodeid in suspects & (known.keys() | ring.members):
+        known[nodeid] = known.get(nodeid, Absence(0))._replace(is_suspect=True)
+    return known
+
+
+def _unconfirmed_ms(hellos: Mapping[int, Hello], records: Mapping[int, Record], voters: VoterSet) -> int:
+    """Rule UNCONFIRMED: return the longest lease that an absent node may use without a record of it here.
+
+    If the members cover, that node has had its term with one of them, and uses no longer lease than that one.
+    """
+    if not voters.covers(hellos.keys()):
+        return UNCONFIRMED_MAX_MS
+    return min(UNCONFIRMED_MAX_MS, max(records[nodeid].lease_ms for nodeid in hellos))
+
+
+def needs_current_tables(hellos: Mapping[int, Hello]) -> bool:
+    """Return True if the members' tables may differ. Their epochs do not prove which one is the newest."""
+    return len({hello.last_term for hello in hellos.values()}) > 1
+
+
+def with_current_tables(hellos: Mapping[int, Hello], voters: VoterSet) -> frozenset[int]:
+    """Rule TABLE: return the witnesses of a term that knew everything and that no other can have followed."""
+    voters = cautious_voters(voters, joined_records(hellos))
+    for term in sorted({hello.last_term for hello in hellos.values() if hello.has_complete_tables}):
+        witnesses = frozenset(nodeid for nodeid, hello in hellos.items() if hello.last_term == term)
+        if voters.covers(witnesses, with_device=all(hellos[one].kept_device_vote for one in witnesses)):
+            return witnesses
+    return frozenset()
+
+
+def joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:
     """Return each member's own record, and for any other node the most that any member has recorded."""
     versions: dict[int, list[Record]] = {}
     for sender, hello in hellos.items():
@@ -144,6 +222,9 @@ def _knowledge(
     included one of them if they cover.
     """
     coordinator = hellos[min(hellos)]
+    # Rule TABLE. Release 1.3.4 always goes by the epochs.
+    if needs_current_tables(hellos) and (ring.without_ledger or not with_current_tables(hellos, voters)):
+        return Knowledge.BLIND, coordinator
     witnesses: dict[TermId, set[int]] = {}
     sources: dict[TermId, Hello] = {}
     for nodeid, hello in sorted(hellos.items()):
@@ -153,11 +234,29 @@ def _knowledge(
     for term, nodes in witnesses.items():
         if voters.covers(nodes, with_device=begin.kept_device_vote and term == coordinator.last_term):
             return Knowledge.COVERED, sources[term]
+    if voters.device:  # rule TURNS: with the device as their witness, others need not wait for our lease
+        return Knowledge.BLIND, coordinator
     own: Set[int] = witnesses.get(coordinator.last_term, set())
+    # Rule TABLE: a node that joins may have passed on what it held, in a term with a node that is absent.
+    has_joined = not own >= hellos.keys() | ring.without_ledger
+    if has_joined and voters.of(ring.members) < voters.total:
+        return Knowledge.BLIND, coordinator
     # Nodes that do not cover have to wait for the coordinator's lease, and that has not expired.
     if own and begin.kept_lease and not voters.others_cover(own):
         return Knowledge.INFORMED, coordinator
     return Knowledge.BLIND, coordinator
+
+
+def _after_disk_loss(record: Record, hellos: Mapping[int, Hello], ring: Ring, voters: VoterSet) -> Record:
+    """Rule NEW_DISK: doubt the members' joined record of an absent node, unless their old disks vouch for it.
+
+    A node relies only on a record whose disks cover, so one of any members that have quorum has it.
+    """
+    new = {nodeid for nodeid, hello in hellos.items() if hello.has_new_disk}
+    intact = ring.members - new - {record.lost_with}
+    if intact & hellos.keys() and not voters.others_cover(intact):
+        return record._replace(lost_with=0)
+    return reduce(Record.doubted, sorted(new), record)
 
 
 def _may_have_lost_records(hellos: Mapping[int, Hello], ring: Ring, voters: VoterSet) -> bool:

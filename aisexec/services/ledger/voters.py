@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Iterable, Set
 from typing import NamedTuple
 
 from aisexec.services.base import Context
 from aisexec.services.votequorum.config import TWO_NODE_KEY
+from aisexec.services.votequorum.counting import VOTES_PREFIX
+from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
@@ -50,22 +52,39 @@ class VoterSet(NamedTuple):
         return self.of(nodes) + self.device < self.needed
 
 
+def most_cautious(voter_sets: Iterable[VoterSet]) -> VoterSet:
+    """Rule VOTERS: return voters among which a set covers only if it does so in each of these."""
+    all_sets = list(voter_sets)
+    votes = dict(sorted(pair for one in all_sets for pair in one.votes))  # the highest number comes last
+    return VoterSet(
+        tuple(votes.items()),
+        max(one.expected for one in all_sets),
+        min(one.needed for one in all_sets),
+        max(one.device for one in all_sets),
+        any(one.two_node for one in all_sets),
+    )
+
+
 def is_two_node_set(context: Context) -> bool:
     """Return True if the file or cmap sets `two_node`. Votequorum follows both."""
     return context.options.quorum.two_node or bool(context.map.number(TWO_NODE_KEY))
 
 
 def voters(context: Context) -> VoterSet:
-    """Return the voters according to this node's configuration."""
+    """Return the voters according to this node's configuration, and any votes added at run time."""
     options, addresses = context.options.quorum, context.options.addresses
-    votes = tuple(
-        (nodeid, context.map.number(f"nodelist.node.{place}.quorum_votes", 1))
-        for place, nodeid in enumerate(addresses)
-    )
+    votes = tuple((nodeid, _votes_of(context, nodeid, place)) for place, nodeid in enumerate(addresses))
     two_node = is_two_node(is_two_node_set(context), max(len(votes), len(context.members)))
     device = options.device.votes if options.device is not None else 0
     needed = _minimum_quorum(options, two_node=two_node)
+    if device and context.map.number(MASTER_WINS_KEY):  # one node with the device's vote has quorum
+        needed = min(needed, 1 + device)
     return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
+
+
+def _votes_of(context: Context, nodeid: int, place: int) -> int:
+    configured = context.map.number(f"nodelist.node.{place}.quorum_votes", 1)
+    return max(configured, context.map.number(f"{VOTES_PREFIX}{nodeid}", 0))
 
 
 def _minimum_quorum(options: QuorumOptions, *, two_node: bool) -> int:

@@ -11,6 +11,7 @@ docs/protocol/services.md describes the protocol. The modules are:
     merge, merge_messages, transfer                 the merge rules, and the transfer of missing contents
     expiry                                          retention times of closed queues
     persistence, records                            durable queues
+    work                                            work queues, whose messages are acknowledged
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from aisexec.services.base import AnomalyError, Client, Context, Message, Reques
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Origin
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.msg import codec
 from aisexec.services.msg.capacity import Capacity
 from aisexec.services.msg.codec import Function
@@ -38,10 +40,14 @@ from aisexec.services.msg.requests import Requests
 from aisexec.services.msg.sync import Sync
 from aisexec.services.msg.table import Table
 from aisexec.services.msg.transfer import Missing, Transfer
+from aisexec.services.msg.work import messages as work_messages
+from aisexec.services.msg.work.replica import Replica
+from aisexec.services.msg.work.requests import WorkRequests
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import SERVICE_NAME
 
 
@@ -66,7 +72,11 @@ class Msg(Service):
     syncs: ClassVar[bool] = True
 
     def __init__(
-        self, context: Context, publisher: Evt | None = None, durable: Durable | None = None
+        self,
+        context: Context,
+        publisher: Evt | None = None,
+        durable: Durable | None = None,
+        ledger: Ledger | None = None,
     ) -> None:
         super().__init__(context)
         self.table = table = Table()
@@ -75,12 +85,15 @@ class Msg(Service):
         self.calls = calls = Requests(context, table, self._outbox, read_limits(context.map))
         self._persistence: Persistence | None = None
         if durable is not None:
-            self._persistence = Persistence(context, table, durable, calls.reading.serve_all)
+            self._persistence = Persistence(context, table, durable, self._on_writable)
         calls.persistence = calls.reading.persistence = self._persistence
         self._expiry = Expiry(context, table, self._submit_expiry)
         self._transfer = Transfer(context, table)
         capacity = Capacity(context, publisher)
-        self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity)
+        self._ledger = ledger
+        self.work = work = Replica(context, table, self._outbox, self._transfer, self._persistence)
+        self._work_calls = WorkRequests(context, table, self._outbox, calls, work, self._check_level)
+        self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity, work)
         self._mode = Mode.SYNCHRONISING
         self._synchronised_ring = 0
         """The sequence number of the ring in which this node last completed a synchronisation."""
@@ -91,10 +104,23 @@ class Msg(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         """Create the service. It needs the event service for capacity notifications."""
         durable = cast("Durable | None", others.get(Durable.id))
-        return cls(context, cast("Evt", others[Evt.id]), durable)
+        ledger = cast("Ledger", others[Ledger.id]) if context.options.votequorum else None
+        return cls(context, cast("Evt", others[Evt.id]), durable, ledger)
+
+    def _check_level(self) -> CsError:
+        """Return NOT_SUPPORTED while a node runs release 1.3.4, and TRY_AGAIN while that is unknown."""
+        if self._ledger is None or self._ledger.level >= 1:
+            return CsError.OK
+        return CsError.TRY_AGAIN if self._ledger.term is None else CsError.NOT_SUPPORTED
+
+    def _on_writable(self) -> None:
+        """Resume the readers and workers of durable queues."""
+        self.calls.reading.serve_all()
+        self.work.dispatch_all()
+        self._work_calls.workers.resume()
 
     def counters(self) -> Mapping[str, int]:
-        table, calls = self.table, self.calls
+        table, calls, workers = self.table, self.calls, self._work_calls.workers
         return {
             "queues": len(table.queues),
             "groups": len(table.groups),
@@ -104,8 +130,8 @@ class Msg(Service):
             "oldest_s": self._oldest(),
             "sent": calls.sent,
             "full": calls.full,
-            "read": calls.reading.read,
-            "waiting_readers": calls.reading.waiting,
+            "read": calls.reading.read + workers.delivered,
+            "waiting_readers": calls.reading.waiting + sum(one.wants for one in workers.sessions.values()),
             "replies_too_late": calls.late,
             "bytes_sent_to_joined_nodes": self._transfer.bytes_sent,
         }
@@ -132,13 +158,14 @@ class Msg(Service):
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        return self.calls.handlers()
+        return {**self.calls.handlers(), **self._work_calls.handlers()}
 
     def on_connected(self, client: Client) -> None:
         self.calls.connected(client)
 
     def on_disconnected(self, client: Client) -> None:
         self.calls.disconnected(client)
+        self._work_calls.workers.remove(client.id)
 
     # ------------------------------------------------------------- executive messages
 
@@ -153,7 +180,13 @@ class Msg(Service):
         handlers[Function.TAKEN] = Message(self._on_taken, codec.MSG_TAKEN.size)
         handlers[Function.CONTENTS] = Message(self._on_contents, codec.MSG_CONTENTS.size)
         handlers[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
+        for function in work_messages.Function:
+            handlers[function] = Message(partial(self._on_work, function), work_messages.WORK_HEAD.size)
         return handlers
+
+    def _on_work(self, function: work_messages.Function, nodeid: int, message: bytes) -> None:
+        self._operations.on_work(nodeid, *work_messages.unpack(function, message))
+        self._work_calls.confirm()
 
     def _on_operation(self, function: Function, nodeid: int, message: bytes) -> None:
         serial, time = codec.unpack_stamp(message)
@@ -164,6 +197,7 @@ class Msg(Service):
         elif operation.ring_seq == self._sync.ring_seq:
             self._transfer.lacking.pop(nodeid, None)
             self._release_results()
+            self.work.say_hello()
 
     def _on_send(self, nodeid: int, message: bytes) -> None:
         self._operations.on_send(nodeid, codec.unpack_send(nodeid, message))
@@ -199,13 +233,16 @@ class Msg(Service):
 
     def _submit_expiry(self, queue: Queue) -> None:
         """Multicast a queue's expiry, if possible now. The expiry timer retries until the queue is gone."""
-        if not self._outbox.closed and not self._operations.is_blocked(queue):
-            self.calls.submit(Expire(queue.key, queue.close_time))
+        if not (self._outbox.closed or self._operations.is_blocked(queue) or queue.has_durable_messages):
+            keeps_unread = queue.durable and self._check_level() is CsError.OK
+            self.calls.submit(Expire(queue.key, queue.close_time, keeps_unread))
 
     # ------------------------------------------------------------- synchronisation
 
     def on_configuration(self, change: Configuration) -> None:
         self.table.synchronised = False
+        self.work.on_configuration(transitional=change.transitional)
+        self._work_calls.workers.on_ring_ended()
         if self._persistence is not None:
             self._persistence.stop()
 
@@ -255,6 +292,7 @@ class Msg(Service):
         self._synchronised_ring = self._sync.ring_seq
         self.calls.reading.epoch = Epoch(self._sync.ring_seq, 0)
         self._mode = Mode.ACTIVATED
+        self.work.on_activated(self._sync.ring_seq)
         self._expiry.present = present
         if ranges := table.incarnations.get(context.nodeid):
             self._outbox.skip_serials(ranges[-1].last)
@@ -292,6 +330,7 @@ class Msg(Service):
             self._outbox.flush()
             self._release_results()
             self._announce_if_complete()
+        self._work_calls.resume()
 
     def _pause(self, mode: Mode) -> None:
         assert mode is not Mode.SERVING

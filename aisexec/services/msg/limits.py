@@ -59,6 +59,12 @@ MSG_MANY_MAX: Final = 256
 MSG_MANY_BYTES_MAX: Final = 256 * 1024
 """Maximum bytes in one response to GET_MANY. A longer message must be read with GET."""
 
+MSG_JOBS_MAX: Final = 2_000_000
+"""Maximum number of jobs in a work queue, whatever their size."""
+
+MSG_HELD_MAX: Final = 16_384
+"""Maximum number of jobs of one work queue that its workers hold at a time."""
+
 MSG_TRACKS_MAX: Final = 1024
 """Maximum number of groups that one connection may track."""
 

@@ -7,10 +7,12 @@ from aisexec.services.msg import messages as m
 from aisexec.services.msg.capacity import Capacity
 from aisexec.services.msg.expiry import Expiry
 from aisexec.services.msg.items import MSG_STORED
-from aisexec.services.msg.queue import Queue
+from aisexec.services.msg.queue import WORK_QUEUE, Queue
 from aisexec.services.msg.requests import Requests
 from aisexec.services.msg.table import AwaitedReply, Table
 from aisexec.services.msg.transfer import Transfer
+from aisexec.services.msg.work.messages import WorkMessage
+from aisexec.services.msg.work.replica import Replica
 from aisexec.services.serials import Key
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgOpenFlag
@@ -31,6 +33,7 @@ class Operations:
         expiry: Expiry,
         transfer: Transfer,
         capacity: Capacity,
+        work: Replica,
     ) -> None:
         self._context = context
         self._table = table
@@ -39,6 +42,7 @@ class Operations:
         self._expiry = expiry
         self._transfer = transfer
         self.capacity = capacity
+        self._work = work
 
     # Control operations.
 
@@ -137,7 +141,7 @@ class Operations:
 
     def _expire(self, operation: m.Expire) -> None:
         queue = self._table.queues.get(operation.queue)
-        if queue is None or self.is_blocked(queue):
+        if queue is None or self.is_blocked(queue) or (operation.keeps_unread and queue.has_durable_messages):
             return
         if queue.linked and queue.opener is None and queue.close_time == operation.close_time:
             self._table.expire(queue)
@@ -179,6 +183,8 @@ class Operations:
             if queue.durable:
                 self._changed(queue)
             calls.reading.arrived(queue)
+            if queue.flags & WORK_QUEUE:
+                self._work.dispatch(queue.name)
         if table.crossed:
             self._notify()
         if nodeid == self._context.nodeid:
@@ -229,6 +235,11 @@ class Operations:
             reading.release_when_committed(taken.serial)
         else:
             reading.release_held(taken.serial)
+
+    def on_work(self, nodeid: int, ring_seq: int, message: WorkMessage) -> None:
+        """Apply a message about work queues."""
+        self._work.apply(nodeid, ring_seq, message)
+        self._notify()
 
     # Durability and notifications.
 

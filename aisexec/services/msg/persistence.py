@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import ClassVar, Final, NamedTuple
 
 from aisexec.services.base import Context
@@ -43,6 +44,38 @@ class Waiting(NamedTuple):
     answer: Answer
 
 
+class Items:
+    """A queue of messages with access by index in constant time, which compaction needs and a deque lacks."""
+
+    __slots__ = ("_items", "_removed")
+
+    def __init__(self, items: Iterable[bytes]) -> None:
+        self._items = list(items)
+        self._removed = 0
+
+    def __len__(self) -> int:
+        return len(self._items) - self._removed
+
+    def __iter__(self) -> Iterator[bytes]:
+        return islice(self._items, self._removed, None)
+
+    def __getitem__(self, index: int) -> bytes:
+        return self._items[self._removed + index]
+
+    def __setitem__(self, index: int, item: bytes) -> None:
+        self._items[self._removed + index] = item
+
+    def append(self, item: bytes) -> None:
+        self._items.append(item)
+
+    def popleft(self) -> None:
+        self._items[self._removed] = b""
+        self._removed += 1
+        if 2 * self._removed > len(self._items):
+            del self._items[: self._removed]
+            self._removed = 0
+
+
 class WrittenArea:
     """The messages of one queue and priority, as last written to the journal."""
 
@@ -51,7 +84,7 @@ class WrittenArea:
     def __init__(self, first: int = 0, items: Iterable[bytes] = (), queue_position: int = 0) -> None:
         self.first = first
         """Journal record number of the first message."""
-        self.items = deque(items)
+        self.items = Items(items)
         self.queue_position = queue_position
         """Position of the first message in the queue."""
 
@@ -242,7 +275,7 @@ class Persistence(BasePersistence):
             self._write_area(queue.key, priority, area, written.areas[priority])
 
     def _write_area(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> None:
-        """Write a priority area's changes to the journal: delete read messages and append new ones."""
+        """Write a priority area's changes to the journal: those removed, replaced and appended."""
         journal = self._service.journal
         assert journal is not None
         while written.items and written.queue_position < area.first:
@@ -252,6 +285,12 @@ class Persistence(BasePersistence):
             written.queue_position += 1
         if not written.items:
             written.queue_position = area.first
+        for position in sorted(area.replaced):
+            index = position - area.first
+            if 0 <= index < len(written.items):
+                written.items[index] = area.messages[index]
+                journal.put(message_key(queue, priority, written.first + index), area.messages[index])
+        area.replaced.clear()
         for index in range(len(written.items) - len(area.messages), 0):
             number = written.first + len(written.items)
             written.items.append(area.messages[index])
@@ -266,10 +305,11 @@ class Persistence(BasePersistence):
             old.popleft()
             journal.delete(message_key(queue, priority, first))
             first += 1
-        known = [item[IDENT] for item in old]
+        known = list(old)
+        area.replaced.clear()
         result = WrittenArea(first, new, area.first)
         for index, item in enumerate(new):
-            if index >= len(known) or known[index] != item[IDENT]:
+            if index >= len(known) or known[index] != item:
                 journal.put(message_key(queue, priority, first + index), item)
         for number in range(first + len(new), first + len(known)):
             journal.delete(message_key(queue, priority, number))

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.services.msg.items import content_of, size_of
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
 
+WORK_QUEUE: Final = 1 << 16
+"""The creation flag of a work queue. Clients cannot pass it to an open."""
+
 
 class Area:
     """The messages of one priority, in the order in which they will be read."""
 
-    __slots__ = ("available", "first", "lost", "messages", "reached", "size", "used")
+    __slots__ = ("available", "first", "lost", "messages", "reached", "replaced", "size", "used")
 
     def __init__(self, size: int) -> None:
         self.size = size
@@ -31,6 +34,8 @@ class Area:
         """The heads of messages whose contents are only on absent nodes. They cannot be read and use no
         space.
         """
+        self.replaced: set[int] = set()
+        """The positions of a durable queue whose message was replaced and is not yet journalled."""
 
     @property
     def end(self) -> int:
@@ -117,6 +122,16 @@ class Queue:
         return bool(self.flags & MsgCreationFlag.PERSISTENT)
 
     @property
+    def is_work_queue(self) -> bool:
+        """True if workers take the messages, and each stays until it is acknowledged."""
+        return bool(self.flags & WORK_QUEUE)
+
+    @property
+    def has_durable_messages(self) -> bool:
+        """True if the queue is durable and has unread messages, which keep it from expiring."""
+        return self.durable and any(area.messages or area.lost for area in self.areas)
+
+    @property
     def used(self) -> int:
         """Bytes of message data in all areas."""
         return sum(area.used for area in self.areas)
@@ -160,6 +175,13 @@ class Queue:
         self.close_time = max(self.close_time, other.close_time)
         self.closed_at = max(self.closed_at, other.closed_at)
         self.changed = max(self.changed, other.changed, key=lambda change: (change.serial, change.nodeid))
+
+    def replace(self, priority: int, position: int, item: bytes) -> None:
+        """Overwrite the message at a position. The caller keeps the area's `used` right."""
+        area = self.areas[priority]
+        area.messages[position - area.first] = item
+        if self.durable:
+            area.replaced.add(position)
 
     def take(self, upto: Iterable[int]) -> list[bytes]:
         """Remove and return the messages before the position given for each priority."""

@@ -323,6 +323,10 @@ class Requests:
             (known is not None and known.durable) or self.persistence.is_durable(name)
         )
 
+    def _is_work_queue(self, name: bytes) -> bool:
+        queue = self._table.names.get(name)
+        return queue is not None and queue.is_work_queue
+
     def _check_durable(self) -> CsError:
         if self.persistence is None:
             return CsError.NOT_SUPPORTED
@@ -334,6 +338,8 @@ class Requests:
             return CsError.BAD_FLAGS
         if not name or request.queue in conn.opens:
             return CsError.INVALID_PARAM
+        if self._is_work_queue(name):
+            return CsError.BAD_OPERATION
         if len(conn.opens) >= limits.opens:
             return CsError.NO_RESOURCES
         if request.open_flags & MsgOpenFlag.CREATE:
@@ -438,6 +444,9 @@ class Requests:
         request = MSG_MEMBER_REQUEST.unpack(message)
         kind = GroupInsert if request.id == MsgRequest.GROUP_INSERT else GroupRemove
         group, queue = requested_name(request.group), requested_name(request.queue)
+        if kind is GroupInsert and self._is_work_queue(queue):
+            self._answer(conn, request.id, CsError.BAD_OPERATION)
+            return
         self.submit(kind(group, queue, self.limits.queues_per_group), Pending(conn, request.id))
 
     def _on_group_track(self, conn: Connection, message: bytes) -> None:

@@ -136,6 +136,13 @@ class Table:
         self._state_changed(queue)
         return CsError.OK, queue
 
+    def declare(self, name: bytes, key: Key, attributes: MsgAttributes, time: int) -> Queue | None:
+        """Return the queue `name`, creating it closed if necessary. Return None if there are too many."""
+        if name not in self.names and len(self.queues) < MSG_QUEUES_MAX:
+            queue = self.queues[key] = self.names[name] = Queue(key, name, attributes)
+            queue.close_time = time
+        return self.names.get(name)
+
     def load(self, queue: Queue) -> None:
         """Add a durable queue that was read from the journal."""
         self.has_durable = True
@@ -273,8 +280,22 @@ class Table:
             self._check_thresholds(queue)
         return taken
 
+    def take_first(self, queue: Queue, priority: int) -> None:
+        """Remove the first message of one priority. Its content must be present."""
+        area = queue.areas[priority]
+        size = size_of(area.messages.popleft())
+        area.replaced.discard(area.first)
+        area.first += 1
+        area.used -= size
+        self.messages -= 1
+        self.bytes -= size
+        if queue.reached:
+            self._check_thresholds(queue)
+
     def purge(self, queue: Queue) -> int:
-        """Remove all messages of a queue, and return their number."""
+        """Remove all messages of a queue, and return the number of those that could have been read."""
+        for area in queue.areas:
+            area.lost = []  # a merge would otherwise restore these
         return len(self.take(queue, tuple(area.end for area in queue.areas)))
 
     def set_thresholds(self, queue: Queue, thresholds: MsgThresholds) -> None:

@@ -115,7 +115,10 @@ class Trackers:
     def notify_members_to(self, client: int, context: int) -> None:
         """Send the ring's members to one client, which need not be a tracker."""
         ring_id = self._ballot.ring_id
-        notify = self._context.event_at_once if self._device_awaited() else self._context.event
+        notify = self._context.event
+        if self._device_awaited():
+            notify = self._context.event_at_once
+            self._context.pace_sync()
         notify(client, pack_nodelist(context, ring_id.rep, ring_id.seq, self._ballot.members))
 
     def notify_expected_votes(self) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
+from copy import copy
 from typing import Final
 
 from aisexec.icmap import u8, u32
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base import Context
+from aisexec.services.quorum import Forecast
 from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
@@ -16,6 +18,16 @@ from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
 WAITING_LINES_MAX: Final = 16
 """Maximum number of distinct vote counts for which the wait_for_all log line is rate-limited separately."""
+
+NO_MAJORITY_KEY: Final = "runtime.aisexec.no_majority"
+"""With auto_tie_breaker, 1 while the members have too few votes for quorum without the tie breaker."""
+
+VOTES_PREFIX: Final = "runtime.aisexec.votes."
+"""With a node id, the votes last counted for that node. The key exists once it has had more than one."""
+
+
+def _has_quorum(ballot: Ballot, total: int) -> bool:
+    return total >= ballot.quorum or breaks_tie(ballot, total) or (ballot.master_wins and has_master(ballot))
 
 
 class Counting:
@@ -40,6 +52,7 @@ class Counting:
         """Recompute quorum. With `by_current_nodes`, expect one vote per current node (downscale, LMS)."""
         ballot = self._ballot
         present = ballot.voters.members
+        self._publish_votes()
         total = sum(node.votes for node in present) + ballot.voters.device.votes
         count = (len(present) + bool(ballot.voters.device.votes)) if by_current_nodes else 0
         if total > ballot.us.expected_votes:
@@ -50,6 +63,14 @@ class Counting:
         ballot.quorum, total = self.needed(allow_decrease=allow_decrease, expected=count)
         self.expect(count)
         self._evaluate(total)
+
+    def _publish_votes(self) -> None:
+        """Tell the ledger of votes that an operator has set, which the configuration does not show."""
+        keys = self._context.map
+        for node in self._ballot.voters.members:
+            key = f"{VOTES_PREFIX}{node.nodeid}"
+            if keys.number(key, 1) != max(1, node.votes):
+                keys.set(key, u32(max(1, node.votes)))
 
     def needed(
         self, *, allow_decrease: bool, expected: int = 0, downscale: bool = True
@@ -85,6 +106,17 @@ class Counting:
             return breaks_tie(ballot, total)
         return ballot.tie_breaker is not TieBreaker.NONE and total >= ballot.us.expected_votes // 2
 
+    def forecast(self, survivors: Set[int]) -> Forecast:
+        """Count the votes of these members alone. A quorum device that votes for them keeps doing so."""
+        trial = self._ballot.restricted_to(survivors)
+        if trial is None or not self._ballot.quorate:
+            return Forecast(quorate=False)
+        counting = copy(self)
+        counting._ballot = trial
+        trial.quorum, total = counting.needed(allow_decrease=False)
+        quorate = _has_quorum(trial, total)
+        return Forecast(quorate, by_tie_breaker=total < trial.quorum and breaks_tie(trial, total))
+
     def expect(self, votes: int) -> None:
         """Set the expected votes of all members. A value of 0 changes nothing."""
         if votes:
@@ -109,16 +141,18 @@ class Counting:
 
     def _evaluate(self, total: int) -> None:
         ballot = self._ballot
+        keys, no_majority = self._context.map, u8(total < ballot.quorum)
+        has_tie_breaker = ballot.options.configured_tie_breaker is not TieBreaker.NONE
+        if has_tie_breaker and keys.get(NO_MAJORITY_KEY) != no_majority:
+            keys.set(NO_MAJORITY_KEY, no_majority)
         if ballot.wait_for_all and ballot.waiting:
             if total != ballot.us.expected_votes:
                 self._log_waiting(total, ballot.us.expected_votes)
                 return
             self.wait(False)
-        quorate = total >= ballot.quorum
-        if quorate:
+        if total >= ballot.quorum:
             self._note_extremes()
-        quorate = quorate or breaks_tie(ballot, total) or (ballot.master_wins and has_master(ballot))
-        self._set_quorate(quorate)
+        self._set_quorate(_has_quorum(ballot, total))
 
     def _log_waiting(self, votes: int, expected: int) -> None:
         if self._waiting.allow((votes, expected), self._context.now) is not None:

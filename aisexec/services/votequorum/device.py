@@ -31,6 +31,7 @@ from aisexec_ipc.layouts.votequorum import (
     VotequorumResponse,
 )
 
+MASTER_WINS_KEY = "runtime.votequorum.qdevice_master_wins"
 OPERATION_UNREGISTER, OPERATION_REGISTER = 0, 1
 DEVICE_FLAGS = (
     Flag.QDEVICE_REGISTERED | Flag.QDEVICE_ALIVE | Flag.QDEVICE_CAST_VOTE | Flag.QDEVICE_MASTER_WINS
@@ -62,6 +63,8 @@ class Device:
         self.can_operate = True
         """False if the configuration does not permit a quorum device."""
         self._registering: int | None = None
+        self._poller: int | None = None
+        """The client that has polled last."""
         self._poll_timer: Alarm | None = None
         self.awaited = False
         """True while synchronisation is waiting for the device to poll."""
@@ -90,6 +93,12 @@ class Device:
     def registered(self) -> bool:
         """True if a quorum device is registered on this node."""
         return bool(self._ballot.us.flags & Flag.QDEVICE_REGISTERED)
+
+    def on_disconnected(self, client: int) -> None:
+        """Note a break in the votes. As in corosync, the last vote counts until the poll times out."""
+        if client == self._poller:
+            self._poller = None
+            self._context.report_device_vote(False)
 
     # The ring.
 
@@ -209,6 +218,7 @@ class Device:
 
     def _poll(self, client: Client, message: bytes) -> None:
         request = QDEVICE_POLL_REQUEST.unpack(message)
+        self._poller = client.id
         self._context.report_device_vote(bool(request.cast_vote))  # even if the poll is for an old ring
         ring_id = self._ballot.ring_id
         error = self._check(_name(request.name))
@@ -233,7 +243,7 @@ class Device:
         if error is CsError.OK:
             self._set({Flag.QDEVICE_MASTER_WINS: bool(request.allow)})
             self._ballot.master_wins = bool(request.allow)
-            self._context.map.set("runtime.votequorum.qdevice_master_wins", u8(request.allow & 0xFF))
+            self._context.map.set(MASTER_WINS_KEY, u8(request.allow & 0xFF))
         self._answer(client.id, error)
 
     def _check(self, name: bytes | None) -> CsError:

@@ -63,6 +63,7 @@ class VoteQuorum(Service):
             on_verdict=self._announce,
             on_expected_votes=trackers.notify_expected_votes,
         )
+        quorum.forecast = counting.forecast
         self._device = device = Device(context, ballot, self)
         self._extra_info = ExtraInfo(context, ballot, trackers, self, lambda: device.can_operate)
         self._configuration = LiveConfiguration(context, ballot, counting, device)
@@ -119,6 +120,7 @@ class VoteQuorum(Service):
     def on_disconnected(self, client: Client) -> None:
         """Stop the client's tracking. A quorum device is dropped only when its poll times out."""
         self._trackers.disconnected(client.id)
+        self._device.on_disconnected(client.id)
 
     def on_nodes_off(self, nodes: Set[int]) -> None:
         """Cancel wait_for_all if all missing nodes are known to be off."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from aisexec_ipc.votes import TieBreaker
 
@@ -38,3 +38,13 @@ class QuorumOptions:
     tracked_votes: int = 0
     """The highest number of expected votes, as stored by the previous run."""
     device: DeviceOptions | None = None
+
+    def reloaded(self, new: QuorumOptions) -> QuorumOptions:
+        """Return the settings that are in effect after a reload. Those kept here need a restart."""
+        return replace(
+            new,
+            last_man_standing=self.last_man_standing,
+            allow_downscale=self.allow_downscale,
+            configured_tie_breaker=self.configured_tie_breaker,
+            tie_breaker_nodes=self.tie_breaker_nodes,
+        )

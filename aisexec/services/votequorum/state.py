@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
+from copy import copy
 from dataclasses import dataclass
 from enum import IntFlag
 from typing import Final
@@ -75,11 +76,11 @@ def signed(nodeid: int) -> int:
 class VoterList:
     """All nodes that votequorum has seen, in corosync's order, which is visible to clients."""
 
-    def __init__(self, us: Voter) -> None:
+    def __init__(self, us: Voter, *others: Voter) -> None:
         self.us = us
         self.device = Voter(QDEVICE)
-        self._nodes = [us]
-        self._by_id = {us.nodeid: us}
+        self._nodes = [us, *others]
+        self._by_id = {node.nodeid: node for node in self._nodes}
 
     def __iter__(self) -> Iterator[Voter]:
         return iter(self._nodes)
@@ -170,6 +171,17 @@ class Ballot:
     def device_casts(self) -> bool:
         """True if this node's quorum device currently casts its vote."""
         return bool(self.us.flags & Flag.QDEVICE_CAST_VOTE)
+
+    def restricted_to(self, survivors: Container[int]) -> Ballot | None:
+        """Return the ballot of a ring of only these members, or None. It shares its voters with this one."""
+        members = [node for node in self.voters.members if node.nodeid in survivors]
+        if not members:
+            return None
+        trial = copy(self)
+        trial.us, trial.voters = members[0], VoterList(*members)
+        trial.voters.device = self.voters.device
+        trial.previous_members, trial.members = self.members, tuple(node.nodeid for node in members)
+        return trial
 
     def is_member(self, nodeid: int) -> bool:
         """Return True if a current member has this signed node id."""

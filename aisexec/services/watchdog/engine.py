@@ -3,11 +3,14 @@
 Resources are cmap keys resources.<type>.<name>.*, written by SAM processes and the mon service. A resource
 with the keys `state` and `recovery` is watched, and its owner must update `last_updated` in time. Without
 resources.watchdog_device no device is opened, but other recovery actions still apply.
+
+With amf.self_fence, the device is fed only while AMF has no objection (see `Condition`).
 """
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from collections.abc import Callable
+from typing import ClassVar, Final, NamedTuple
 
 from aisexec.icmap import Change, TrackEvent, ValueType, is_key, u32, u64
 from aisexec.limits import WATCHED_RESOURCES_MAX
@@ -15,7 +18,7 @@ from aisexec.services.base import Context, Service
 from aisexec.services.machine import Watchdog
 from aisexec.services.timers import Alarm
 from aisexec.services.watchdog.resource import PERIOD, Resource
-from aisexec.totem.types import LOG_CRIT, LOG_DEBUG, LOG_INFO, LOG_WARNING
+from aisexec.totem.types import LOG_CRIT, LOG_DEBUG, LOG_ERR, LOG_INFO, LOG_WARNING
 
 DEVICE_KEY: Final = "resources.watchdog_device"
 TIMEOUT_KEY: Final = "resources.watchdog_timeout"
@@ -24,7 +27,23 @@ TIMEOUT_MIN: Final = 2
 TIMEOUT_MAX: Final = 120
 """Default, minimum and maximum watchdog timeout in seconds."""
 
+SELF_FENCE_KEY: Final = "amf.self_fence"
+SELF_FENCE_INTERVAL: Final = 0.5
+"""Seconds between keepalives with self-fencing. It is short, so that a stop has nearly the whole timeout."""
+RESET_FACTOR: Final = 2
+"""The other nodes wait this many timeouts, because keepalives take time and some devices fire late."""
+
 LOG_ALERT: Final = 1
+
+
+class Condition(NamedTuple):
+    """What self-fencing asks of AMF, and what it reports."""
+
+    objection: Callable[[], str] = lambda: ""
+    """Returns why the device must not be fed, or an empty string."""
+    may_disarm: Callable[[], bool] = lambda: True
+    on_reset_time: Callable[[float], None] = lambda seconds: None
+    """Is given the seconds from the last keepalive to a certain reset, or 0 if there may be none."""
 
 
 class Wd(Service):
@@ -41,12 +60,20 @@ class Wd(Service):
         self._healthy = True
         self._alarm: Alarm | None = None
         self._resources: dict[str, Resource] = {}
+        self.condition = Condition()
+        self._self_fences = False
+        self._objection = ""
+        self._failures = 0
+        """The device's count of failed keepalives at the last one that was sent."""
+        self._is_failing = False
+        self._knows_timeout = False
 
     def start(self) -> None:
         """Open the watchdog device, if one is configured, and start watching resources."""
         self._take_timeout()
         self.context.map.track(TIMEOUT_KEY, self._timeout_changed, events=TrackEvent.MODIFY)
-        self._open()
+        self._self_fences = self.context.map.text(SELF_FENCE_KEY) == "yes"
+        self._open_when_allowed()
         for key in self.context.map.keys("resources."):
             if key.count(".") == 3 and key.endswith(".state"):
                 self._watch(key)
@@ -56,6 +83,17 @@ class Wd(Service):
             self.context.log(LOG_INFO, "no resources configured.")
 
     # The device.
+
+    def _open_when_allowed(self) -> None:
+        # Opening feeds the device, and the other nodes may count on the timer that a crashed daemon has left.
+        if self._self_fences and self.condition.objection():
+            self.context.call_later(SELF_FENCE_INTERVAL, self._open_when_allowed)
+            return
+        self._open()
+        if self._self_fences and not self._knows_timeout:
+            what = "cannot be opened" if self._device is None else "does not report its timeout"
+            text = f"Self-fencing is not in effect on this node, because the watchdog {what}"
+            self.context.log(LOG_ERR, f"{text}. Check resources.watchdog_device, and restart the daemon")
 
     def _open(self) -> None:
         path = self._device_path()
@@ -74,6 +112,9 @@ class Wd(Service):
         self.context.log(LOG_INFO, f"Watchdog {path} is now being tickled by aisexec.")
         self.context.log(LOG_DEBUG, self._device.identity)
         self._apply(self._timeout)
+        self._knows_timeout = self._device.timeout > 0
+        if self._self_fences:
+            self._device.may_disarm = self.condition.may_disarm
         self._tickle()
 
     def _device_path(self) -> str:
@@ -107,8 +148,35 @@ class Wd(Service):
         if not self._healthy:
             self.context.log(LOG_ALERT, "NOT tickling the watchdog!")
             return
-        self._device.keep_alive()
-        self._alarm = self.context.call_later(max(self._timeout, 1) / 2, self._tickle)
+        self._check_failures(self._device)
+        if not self._is_withheld():
+            self._device.keep_alive()
+        if self._self_fences:
+            is_armed = self._knows_timeout and not self._is_failing
+            self.condition.on_reset_time(RESET_FACTOR * self._timeout if is_armed else 0)
+        interval = SELF_FENCE_INTERVAL if self._self_fences else max(self._timeout, 1) / 2
+        self._alarm = self.context.call_later(interval, self._tickle)
+
+    def _check_failures(self, device: Watchdog) -> None:
+        """Log when keepalives begin and cease to fail. Their results arrive late, from another thread."""
+        if self._objection:  # none was sent
+            return
+        failures, was_failing = device.keep_alive_failures, self._is_failing
+        self._is_failing, self._failures = failures > self._failures, failures
+        if self._is_failing and not was_failing:
+            text = "The watchdog refuses keepalives: it may reset this node, or may not work at all"
+            self.context.log(LOG_ERR, f"{text}. Check resources.watchdog_device and the kernel log")
+        elif was_failing and not self._is_failing:
+            self.context.log(LOG_INFO, "The watchdog accepts keepalives again")
+
+    def _is_withheld(self) -> bool:
+        before, self._objection = self._objection, self.condition.objection() if self._self_fences else ""
+        if self._objection and not before:
+            text = f"Self-fencing: {self._objection}; the watchdog resets this node within {self._timeout} s"
+            self.context.log(LOG_CRIT, text)
+        elif before and not self._objection:
+            self.context.log(LOG_WARNING, "Self-fencing is cancelled, because its cause has gone")
+        return bool(self._objection)
 
     def _take_timeout(self) -> None:
         value = self.context.map.get(TIMEOUT_KEY)
@@ -127,6 +195,9 @@ class Wd(Service):
             self._out_of_range()
             if wanted != self._timeout:
                 self.context.map.set(TIMEOUT_KEY, u32(self._timeout))
+        elif wanted != self._timeout and self._self_fences:  # the other nodes rely on the announced time
+            self.context.log(LOG_WARNING, "With self_fence, a new watchdog_timeout needs a restart")
+            self.context.map.set(TIMEOUT_KEY, u32(self._timeout))
         elif wanted != self._timeout:
             self._apply(wanted)
             if self._alarm is not None:

@@ -6,9 +6,14 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from aisexec.services.amf.messages import AdminCommand
+from aisexec.services.amf.model import Unit
 from aisexec.services.amf.names import in_words, units_of
 from aisexec.services.amf.table import updates
+from aisexec.services.amf.table.fitness import assess, shortfalls
+from aisexec.services.amf.table.preferences import follower_problems, note_operator_move
 from aisexec.services.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.amf.table.replica_record import record_key
+from aisexec.services.amf.table.stamps import Setting, Stamps
 from aisexec.services.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Admin, Entity, Operation
@@ -42,7 +47,10 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
         return verdict
     units = (table.cluster.units[unit] for unit in table.actives(command.target.number))
     lost = next((unit.node for unit in units if unit.nodeid and unit.nodeid not in table.present), "")
-    reason = f"it may still run on the lost node {lost}. If that is powered off, run: aisexec-amf gone {lost}"
+    reason = (
+        f"it may still run on the lost node {lost}. If that is powered off, run: aisctl node confirm-off"
+        f" {lost}"
+    )
     return Verdict(CsError.BAD_OPERATION, reason) if lost else _OK
 
 
@@ -55,8 +63,11 @@ def validate(table: Table, command: AdminCommand) -> Verdict:
             return Verdict(NO_OP if state is result else CsError.BAD_OPERATION, f"it is {in_words(state)}")
     elif operation is Operation.SI_SWAP:
         return _validate_swap(table, command)
+    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        return _validate_promotion(table, command)
     elif operation is Operation.REPAIRED:
-        faults = [table.units[unit].fault for unit in units_of(table.cluster, target)]
+        states = (table.units[unit] for unit in units_of(table.cluster, target))
+        faults = [one.fault or one.has_failed for one in states]
         if target.entity is Entity.NODE:
             faults.append(table.nodes[target.number].fault)
         return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
@@ -89,6 +100,47 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
     scores = table.scores(table.cluster.groups[units[destination].group])
     if scores is not None and destination not in scores:
         reason = reason or "its replica on that node cannot be promoted now"
+    if assess(table, units[destination]).rank > assess(table, units[source]).rank:  # it would move back
+        reason = reason or next(shortfalls(table, units[destination]), "")
+    reason = reason or _follower_left_behind(table, units[source], units[destination])
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
+
+
+def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
+    """Return why a move would stop a service that runs `with` this one, and so be undone at once, or ""."""
+    if not table.all_are_current:
+        return ""
+    able = {follower.number for follower, problem in follower_problems(table, source) if not problem}
+    for follower, problem in follower_problems(table, destination, is_retry=True):
+        if problem and follower.number in able:
+            what = f"{follower.label} runs with it and cannot run on {destination.label} ({problem})"
+            return f"{what}; to move it anyway, first run: aisctl service stop {follower.label}"
+    return ""
+
+
+def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
+    cluster, (entity, instance) = table.cluster, command.target
+    group = cluster.groups[cluster.instances[instance].group] if entity is Entity.INSTANCE else None
+    if group is None or not table.guards_replicas(group):
+        text = "this needs a service with one primary, a quorum provider and release 1.4.0 on all members"
+        return Verdict(CsError.BAD_OPERATION, text)
+    units = (cluster.units[number] for number in group.units)
+    unit = next((one for one in units if one.nodeid == command.destination), None)
+    if unit is None:
+        return Verdict(CsError.BAD_OPERATION, "name a node that has a replica of it")
+    if unit.number in table.actives(instance):
+        return Verdict(NO_OP, "it already runs there")
+    for other in (cluster.units[number] for number in table.conflicts(instance, unit.number)):
+        if other.nodeid in table.present:
+            return Verdict(
+                CsError.BAD_OPERATION, f"it is active on {other.node}; use move, which loses no data"
+            )
+        text = (
+            f"it may still run on {other.node}. If that is powered off, run: aisctl node confirm-off"
+            f" {other.node}"
+        )
+        return Verdict(CsError.BAD_OPERATION, text)
+    reason = next(table.obstacles(unit), "")
     return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
 
 
@@ -114,6 +166,8 @@ def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
     operation, target, _ = command
     if operation in _STATE_CHANGES or operation in _MAINTENANCE:
         table.admin_time = max(table.admin_time + 1, time)
+        changed = Stamps(0, {Setting(operation in _MAINTENANCE, *target): table.admin_time})
+        table.admin_stamps = table.admin_stamps.join(changed)
     if operation in _STATE_CHANGES:
         updates.set_admin_state(table, target, _STATE_CHANGES[operation][1])
     elif operation is Operation.SI_SWAP:
@@ -121,11 +175,18 @@ def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
         assert source is not None
         assert destination is not None
         updates.swap_units(table, source, destination)
+        note_operator_move(table, table.cluster.units[destination])
+    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        group = table.cluster.groups[table.cluster.instances[target.number].group]
+        record = table.replica_record(group).overridden(command.destination, time)
+        table.attributes.put(record_key(group), record.text, record.version)
+        table.mark_group(group.number)
     elif operation is Operation.SG_ADJUST:
         for unit in units_of(table.cluster, target):
             updates.clear_plan(table, table.cluster.units[unit].group)
     elif operation is Operation.REPAIRED:
         for unit in units_of(table.cluster, target):
+            table.units[unit].has_failed = False
             updates.repair_unit(table, unit)
         if target.entity is Entity.NODE:
             updates.set_node_fault(table, target.number, "")

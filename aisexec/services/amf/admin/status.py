@@ -1,23 +1,30 @@
-"""The rows that `aisexec-amf` shows as status and history."""
+"""The rows that `aisctl status` shows as status and history."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
 from typing import Final
 
+from aisexec.services.amf.admin.why_replicas import data_note
+from aisexec.services.amf.messages import FIT
 from aisexec.services.amf.model import Kind, Unit
 from aisexec.services.amf.names import EntityRef, short_name, units_of
 from aisexec.services.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
 from aisexec.services.amf.table.state import Table
-from aisexec_ipc.layouts.amf import Entity, Operational, Presence, Row
+from aisexec_ipc.layouts.amf import Admin, Entity, Operational, Presence, Row
 
 _IN_PROGRESS: Final = (Presence.INSTANTIATING, Presence.TERMINATING)
+_AILING: Final = (Presence.RESTARTING, Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
 
-def status_rows(table: Table, *, components: bool = False) -> Iterator[Row]:
+def status_rows(
+    table: Table, *, components: bool = False, lost_since: Mapping[int, int] = MappingProxyType({})
+) -> Iterator[Row]:
     """Yield rows for the cluster, its nodes, each instance with its assignments, and all units.
 
     Component rows are included for unfinished assignments, or for all of them if `components` is set.
+    `lost_since` has the time at which each absent node was lost, or 0.
     """
     cluster = table.cluster
     yield Row(
@@ -39,34 +46,51 @@ def status_rows(table: Table, *, components: bool = False) -> Iterator[Row]:
             operational=Operational.ENABLED if is_present and not state.fault else Operational.DISABLED,
         )  # fmt: skip
     for instance in cluster.instances:
+        group = cluster.groups[instance.group]
         yield Row(
-            Entity.INSTANCE, instance.name, instance.label, cluster.groups[instance.group].name,
-            admin=table.admin_state(Entity.INSTANCE, instance.number),
+            Entity.INSTANCE, instance.name, instance.label, group.name, "" if group.enabled else "disabled",
+            admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
         )  # fmt: skip
         for number, assignment in table.assignments[instance.number].items():
             unit = cluster.units[number]
             yield Row(
                 Entity.ASSIGNMENT, instance.name, instance.label, unit.name, _note(table, unit, assignment),
-                nodeid=unit.nodeid, role=assignment.role, confirmed=assignment.done, since=assignment.since,
+                nodeid=unit.nodeid, role=assignment.role, confirmed=assignment.done,
+                since=lost_since.get(unit.nodeid, assignment.since),
             )  # fmt: skip
             if components or not assignment.done:
                 yield from _component_rows(unit, assignment, table.units[number].step)
     for unit in cluster.units:
         one = table.units[unit.number]
+        fault = one.fault or _unfitness(table, unit)
         yield Row(
-            Entity.UNIT, unit.name, unit.label, cluster.groups[unit.group].name, one.fault or one.note,
+            Entity.UNIT, unit.name, unit.label, cluster.groups[unit.group].name,
+            fault or current_note(table, unit),
             nodeid=unit.nodeid,
             admin=table.admin_state(Entity.UNIT, unit.number),
-            operational=Operational.DISABLED if one.fault else Operational.ENABLED,
+            operational=Operational.DISABLED if fault else Operational.ENABLED,
             presence=one.presence,
             since=one.since,
         )  # fmt: skip
 
 
+def current_note(table: Table, unit: Unit) -> str:
+    """Return what is wrong with a unit at present. Only the history has the failures that are over."""
+    state, trouble = table.units[unit.number], table.troubles.get(unit.number)
+    if state.fault or state.presence in _AILING:
+        return state.note
+    return trouble.reason if trouble is not None and unit.nodeid in table.present else ""
+
+
+def _unfitness(table: Table, unit: Unit) -> str:
+    return table.fitness.get(unit.number, FIT).reason if unit.nodeid in table.present else ""
+
+
 def _note(table: Table, unit: Unit, assignment: Assignment) -> str:
     is_standby_replica = unit.replica is not None and assignment.role is STANDBY and assignment.done
-    unpromotable = "cannot take over now" if is_standby_replica and table.score(unit) is None else ""
-    return "; ".join(filter(None, (unpromotable, table.units[unit.number].note)))
+    is_barred = is_standby_replica and (table.score(unit) is None or data_note(table, unit))
+    unpromotable = "cannot take over now" if is_barred else ""
+    return "; ".join(filter(None, (_unfitness(table, unit), unpromotable, current_note(table, unit))))
 
 
 def _component_rows(unit: Unit, assignment: Assignment, step: PendingStep | None) -> Iterator[Row]:

@@ -1,11 +1,13 @@
 """The library call with which OCF agents read and write node attributes, as with Pacemaker's attrd.
 
-A write is acknowledged after safe delivery. A primary can therefore be sure that a replica whose score it has
-lowered will not be promoted, before it continues without that replica.
+A write is acknowledged after safe delivery, and on a primary's node only when the disks record which replicas
+it has lost. A primary can therefore be sure that a replica whose score it has lowered will not be promoted,
+before it continues without that replica.
 """
 
 from __future__ import annotations
 
+from aisexec.services.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.limits import ATTRIBUTE_BYTES_MAX
 from aisexec.services.amf.messages import RestoreAttribute, Send, SetAttribute
@@ -20,7 +22,6 @@ from aisexec.services.amf.table.attributes import (
     unpack_attributes,
 )
 from aisexec.services.base import Client, Context
-from aisexec.services.ledger.fencing import FenceConfig
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_text, unpack_attribute
@@ -29,22 +30,24 @@ from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_
 class AttributeRequests:
     """Serves the attribute requests of this node's agents, and persists the persistent attributes."""
 
-    def __init__(self, context: Context, status: NodeStatus, send: Send) -> None:
+    def __init__(self, context: Context, status: NodeStatus, send: Send, keeper: ReplicaKeeper) -> None:
         self._context = context
         self._status = status
         self._send = send
-        self._fence_config = FenceConfig(context)
+        self._keeper = keeper
         self._own = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         """All persistent attributes, and the transient ones that local agents have set for this node."""
         self._last_request = 0
         self._pending: dict[int, int] = {}
         """The clients that wait for a write to be delivered, by request number."""
+        self._delivered: set[int] = set()
+        """The clients whose writes have been delivered, and that wait for the records of replicas."""
 
     @property
     def _reaches_all(self) -> bool:
         """True if a write reaches every node that could take over, including a peer that might fence us."""
         status, table = self._status, self._status.table
-        peer_may_fence = table.retained is not None and self._fence_config.is_required
+        peer_may_fence = self._keeper.may_be_fenced
         return status.synchronised and status.participates and table.may_assign and not peer_may_fence
 
     def on_request(self, client: Client, message: bytes) -> None:
@@ -67,6 +70,8 @@ class AttributeRequests:
 
     def _read(self, key: AttributeKey) -> str | None:
         known = self._status.table.attributes.value(key)
+        if known is None and (key.nodeid, key.name) == (0, "cluster-name"):  # alert agents ask for it
+            return self._context.map.text("totem.cluster_name") or None
         return self._own.value(key) if known is None and not self._reaches_all else known
 
     def _write(self, client: Client, key: AttributeKey, value: str | None) -> None:
@@ -95,14 +100,29 @@ class AttributeRequests:
             self._persist()
         is_own = sender == self._context.nodeid
         if is_own and isinstance(message, SetAttribute) and message.request in self._pending:
-            self._respond(self._pending.pop(message.request), CsError.OK)
+            client = self._pending.pop(message.request)
+            if key.nodeid == sender:
+                self._respond(client, CsError.OK)
+            else:
+                self._delivered.add(client)
 
-    def _persist(self) -> None:
+    def acknowledge(self) -> None:
+        """Answer the delivered writes. One that is delivered as the ring breaks may have missed a node."""
+        if self._delivered and (not self._reaches_all or self._keeper.may_continue):
+            delivered, self._delivered = self._delivered, set()
+            for client in sorted(delivered):
+                self._respond(client, CsError.OK if self._reaches_all else CsError.TRY_AGAIN)
+
+    def save(self) -> None:
+        """Write the attribute file, even if this daemon has tried to write the same content before."""
+        self._persist(again=True)
+
+    def _persist(self, *, again: bool = False) -> None:
         before = dict(self._own.persistent())
         for key, one in self._status.table.attributes.persistent():
             if key not in before or before[key].time < one.time:
                 self._own[key] = one
-        if dict(self._own.persistent()) == before:
+        if dict(self._own.persistent()) == before and not again:
             return
         if problem := self._context.machine.store(ATTRIBUTES_FILE, pack_persistent(self._own)):
             text = f"Cannot write {ATTRIBUTES_FILE}: {problem}; node attributes are not saved here"
@@ -130,6 +150,7 @@ class AttributeRequests:
     def on_disconnected(self, client: Client) -> None:
         """Drop the acknowledgements that a disconnected client was waiting for."""
         self._pending = {number: other for number, other in self._pending.items() if other != client.id}
+        self._delivered.discard(client.id)
 
     def _find_node(self, name: str) -> int | None:
         """Return the id of the named node, ignoring case as agents do. An empty name means this node."""

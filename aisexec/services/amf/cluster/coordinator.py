@@ -11,12 +11,13 @@ from aisexec.services.amf.cluster.service_lease import ServiceLease
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.cluster.sync import TableSync
 from aisexec.services.amf.cluster.takeover import Takeover
-from aisexec.services.amf.messages import EnterPhase, Go, ReleaseNode, Send
+from aisexec.services.amf.messages import EnterPhase, Go, ReleaseNode, ReleaseUnit, Send
 from aisexec.services.amf.table import updates
+from aisexec.services.amf.table.assignments import release
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.base import Context
 from aisexec.services.lease_length import STOPPING
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.messages import Claim
 from aisexec.services.timers import Alarm
 
 
@@ -42,14 +43,27 @@ class Coordinator:
         self._handshake = handshake
         self._service_lease = service_lease
         self._startup_timer: Alarm | None = None
+        self._due_phase: Phase | None = None
+        """The phase whose startup timeout has passed, and which only waits for reports."""
+        self._announced = Claim.NOTHING
+        """The claim in this node's last `Go`, which may not have been delivered yet."""
 
     def announce_claim(self) -> None:
         """On the coordinator, send `Go` with what this partition may run. A permission waits for hellos."""
         status = self._status
-        if status.synchronised and status.is_coordinator and not self._ledger.is_deciding:
-            claim = self._takeover.claim()
-            if not (claim and self._handshake.is_waiting):
-                self._send(Go(status.ring_seq, claim))
+        if not status.synchronised or self._ledger.is_deciding:
+            return
+        claim = self._takeover.claim()
+        if claim and self._handshake.is_waiting:
+            # Keeping what already runs depends only on the ledger, so every member renews its lease.
+            self._service_lease.lease.valid = status.participates
+            self._service_lease.start_if_needed()
+            if not self._handshake.is_lease_due:
+                return
+            claim = Claim.OWN
+        if status.is_coordinator:
+            self._announced = claim
+            self._send(Go(status.ring_seq, claim))
 
     def on_go(self, sender: int, message: Go) -> None:
         """Apply the coordinator's announcement of what this partition may run."""
@@ -82,12 +96,23 @@ class Coordinator:
         self.restart_startup_timer()
         return self._ledger.lost_at(nodeid)
 
+    def on_release_unit(self, message: ReleaseUnit, time: int) -> float | None:
+        """Free the assignments of one unit of a lost node. Return the time when it was lost, if known."""
+        table = self._status.table
+        unit = table.cluster.units[message.unit]
+        if message.ring != self._status.ring_seq or unit.nodeid in table.present:
+            return None
+        release(table, unit, time, "node lost")
+        table.mark_group(unit.group)
+        return self._ledger.lost_at(unit.nodeid)
+
     def after_node_report(self, phase_before: Phase) -> None:
         """Advance the startup or lift a two-node restriction, if a node's report has made that possible."""
         table = self._status.table
         if table.phase is not phase_before:
             self.restart_startup_timer()
-        if table.retained is not None and not table.unreported:
+        self._enter_due_phase()
+        if self._announced is Claim.OWN and not table.unreported:
             self.announce_claim()
 
     def on_enter_phase(self, message: EnterPhase) -> None:
@@ -98,21 +123,30 @@ class Coordinator:
 
     def restart_startup_timer(self) -> None:
         """Set the timeout after which the startup advances even though nodes or units are missing."""
-        table = self._status.table
+        table, self._due_phase = self._status.table, None
         if self._startup_timer is not None:
             self._startup_timer.cancel()
             self._startup_timer = None
         if table.may_assign and table.phase is not Phase.WORKING and table.cluster.units:
             phase, timeout = Phase(table.phase + 1), table.cluster.startup
             if phase is Phase.STARTING and self._ledger.has_provider:
-                # A missing node may be active under a table that all members have forgotten in a restart.
+                # This only gives missing nodes time to boot. The claim in `Go` allows for what they may run.
                 waited = self._context.now - self._ledger.memory.began_at
                 timeout = max(timeout, self._ledger.lease + STOPPING - waited)
             self._startup_timer = self._context.call_later(timeout, lambda: self._on_startup_timeout(phase))
 
     def _on_startup_timeout(self, phase: Phase) -> None:
-        status = self._status
-        # No timeout stops the services of a node without a lease.
-        blocking = not all(map(self._takeover.is_released, status.table.absent_without_lease))
-        if status.synchronised and status.is_coordinator and phase > status.table.phase and not blocking:
+        self._due_phase = phase
+        self._enter_due_phase()
+
+    def _enter_due_phase(self) -> None:
+        """Advance the startup after its timeout, unless a node may still run services of which none knows."""
+        status, table, phase = self._status, self._status.table, self._due_phase
+        if phase is None or phase <= table.phase or not (status.synchronised and status.is_coordinator):
+            return
+        # No timeout replaces a member's report, or stops the services of a node without a lease.
+        if table.phase is Phase.GATHERING and (table.unreported or self._handshake.is_waiting):
+            return
+        if all(map(self._takeover.is_released, table.absent_without_lease)):
+            self._due_phase = None
             self._send(EnterPhase(phase))

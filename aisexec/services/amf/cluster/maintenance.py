@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.messages import LOW_32_BITS, AdminState, LeaseConfirmed, Send
-from aisexec.services.amf.table.admin_state import ADMIN_STATE_FILE, admin_state_time, pack_admin_state
+from aisexec.services.amf.table.admin_state import ADMIN_STATE_FILE, has_news, pack_admin_state
 from aisexec.services.base import Context
 from aisexec.totem.types import LOG_WARNING
 
@@ -22,7 +22,7 @@ class Maintenance:
         self._send = send
         self._confirmed: tuple[LeaseConfirmed, int] | None = None
         """The latest confirmation that this node has sent, and its configuration digest at that time."""
-        self._persisted: tuple[int, set[int]] = (0, set())
+        self._persisted: object = None
 
     def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
         return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
@@ -42,24 +42,31 @@ class Maintenance:
             self._status.table.nodes[sender].unleased = False
 
     def send_newer_admin_state(self) -> None:
-        """Multicast this node's state file if it is newer than the table, as after a restart or partition."""
+        """Multicast this node's state file if it has news for the table, as after a restart or partition."""
         content = self._context.machine.load(ADMIN_STATE_FILE)
-        if admin_state_time(content) > self._status.table.admin_time:
+        if has_news(self._status.table, content):
             self._send(AdminState(content))
+
+    @property
+    def _version(self) -> object:
+        """A value that changes whenever the state file may have to change."""
+        table = self._status.table
+        return table.admin_time, table.admin_stamps, table.unleased, table.cluster.digest
 
     def persist(self) -> None:
         """Write the administrative state and the unleased nodes to the state file."""
-        table = self._status.table
-        self._persisted = table.admin_time, table.unleased
-        if problem := self._context.machine.store(ADMIN_STATE_FILE, pack_admin_state(table)):
+        machine, self._persisted = self._context.machine, self._version
+        content = pack_admin_state(self._status.table, machine.load(ADMIN_STATE_FILE))
+        if problem := machine.store(ADMIN_STATE_FILE, content):
             text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"
             self._context.log(LOG_WARNING, text)
 
     def persist_if_changed(self) -> None:
-        """Update the state file if the table has changed, unless the file is newer."""
+        """Update the state file if the table has changed, unless the table has yet to get the file's news."""
         table = self._status.table
-        if table.admin_time and self._persisted != (table.admin_time, table.unleased):
-            self._persisted = table.admin_time, table.unleased
+        # A table without services may know no node by name, and would erase the nodes' maintenance.
+        if table.cluster.units and table.admin_time and self._persisted != self._version:
+            self._persisted = self._version
             content = self._context.machine.load(ADMIN_STATE_FILE)
-            if admin_state_time(content) <= table.admin_time and content != pack_admin_state(table):
+            if not has_news(table, content) and content != pack_admin_state(table):
                 self.persist()

@@ -56,12 +56,17 @@ class Readoption:
 
     @property
     def has_unreported(self) -> bool:
-        """True if a unit is active on this node although the table does not show that."""
-        if self._is_claim_delivered or self._state is ReadoptionState.NONE:
-            return False
+        """True if this node has yet to claim a unit that the table does not show."""
+        return self._state is not ReadoptionState.NONE and not self._is_claim_delivered and self.has_unlisted
+
+    @property
+    def has_unlisted(self) -> bool:
+        """True if a unit is active or stopping on this node although the table does not show that."""
         assignments = self._status.table.unit_assignments
         active = (one.unit for one in self._local.running_units if not one.standby)
-        return not all(any(one.may_be_active for one in assignments[unit].values()) for unit in active)
+        is_listed = all(any(one.may_be_active for one in assignments[unit].values()) for unit in active)
+        units = self._local.neighbours.units.values()
+        return not is_listed or any(unit.serves_unlisted_instance for unit in units)
 
     @property
     def has_all_hellos(self) -> bool:

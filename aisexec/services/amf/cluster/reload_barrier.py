@@ -45,14 +45,18 @@ class ReloadBarrier:
             self.on_reload()
         self._must_send = bool(self._status.table.cluster.units)
 
-    def send_if_due(self) -> None:
-        """Send `ReloadApplied` if it is pending and all removed units have stopped on this node."""
-        if self._must_send and not self._local.is_stopping_removed:
+    def send_if_due(self, is_unsure: Callable[[], bool]) -> None:
+        """Send `ReloadApplied` if it is pending and the table shows everything that runs on this node.
+
+        A step of a changed unit counts as unlisted, because the reload may have moved it into a new unit.
+        """
+        if self._must_send and not is_unsure() and self._local.runs_only(lambda unit: not unit.runs_outdated):
             self._must_send = False
             self._send(ReloadApplied())
 
     def on_applied(self, nodeid: int) -> None:
-        """Record that a member has applied this node's amf.conf."""
+        """Record that a member has applied this node's amf.conf, and so runs no removed unit."""
+        self._status.table.leftovers.discard(nodeid)
         self._awaited.discard(nodeid)
 
     def release(self, lost: Set[int]) -> bool:
@@ -61,7 +65,7 @@ class ReloadBarrier:
         `lost` holds the nodes that may still run services. A mismatched node among them blocks the start.
         """
         new, local = self._local.neighbours.new, self._local
-        if not new or self._awaited or local.is_stopping_removed or self._status.table.mismatched & lost:
+        if not new or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:
             return False
         new.clear()
         return True

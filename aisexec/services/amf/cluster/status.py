@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
@@ -63,6 +63,8 @@ class NodeStatus:
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
     lifecycle: Lifecycle = Lifecycle.STARTING
+    awaited: set[int] = field(default_factory=set)
+    """The members whose sure hello is outstanding. Nothing is assigned until there are none."""
 
     def advance(self, event: LifecycleEvent) -> None:
         """Apply an event to the lifecycle."""

@@ -18,8 +18,10 @@ from aisexec.services.amf.messages import DaemonRestarting, Hello, NodeIdle, Nod
 from aisexec.services.amf.runner.local_units import LocalUnits
 from aisexec.services.amf.table.admin_state import ADMIN_STATE_FILE, is_in_maintenance_by_file
 from aisexec.services.lease import RENEWAL
+from aisexec.services.ledger.unfencing import LocalServices
 from aisexec.services.programs import Clean, Resumed
 from aisexec.services.timers import Alarm
+from aisexec.services.watchdog.engine import SELF_FENCE_KEY
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 RESTARTED: Final = "node restarted"
@@ -48,7 +50,7 @@ class Supervisor:
         self.maintenance = Maintenance(context, status, send)
         self.mismatch = ConfigMismatch(status, send, takeover)
         self.barrier = ReloadBarrier(status, send, local, self.reconcile)
-        self.readoption = Readoption(context, status, local, self.reconcile)
+        self.readoption = Readoption(context, status, local, self._on_readoption_refused)
         self.service_lease = ServiceLease(
             status, send, local, takeover, self.readoption, self._on_lease_expired
         )
@@ -62,6 +64,8 @@ class Supervisor:
         """The ring in which `NodeLeaving` was delivered. It counts only for that ring, so it is repeated."""
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
+        self._unfencing = takeover.ledger.unfencing
+        self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self._on_unfencing)
 
     # The runner's mode.
 
@@ -74,9 +78,11 @@ class Supervisor:
         if may_follow:
             self.readoption.finish()
         is_readopting = status.has_units and not self._must_report_idle and self.readoption.is_pending
-        before = host.mode
+        before, host.unfencing_problem = host.mode, self._unfencing.problem
         if not (is_ready or is_readopting) or status.is_leaving or not status.participates:
             host.mode = Mode.STOP
+        elif self._unfencing.is_pending:
+            host.mode = Mode.HOLD
         elif may_follow and status.is_guard_ready and self._sync.is_consistent:
             host.mode = Mode.RUN
         else:
@@ -101,7 +107,7 @@ class Supervisor:
         # The other nodes may rely on this node's lease again once its guard enforces one or runs nothing.
         is_enforced = self.service_lease.lease.is_running or not self._local.is_busy
         is_known = status.is_guard_ready and not self.readoption.is_pending
-        has_lease = is_enforced and (is_known or not status.table.cluster.units)
+        has_lease = is_enforced and (is_known if status.table.cluster.units else self._local.is_known)
         is_wanted = status.in_maintenance or status.table.is_in_maintenance(status.nodeid)
         if status.synchronised and has_lease and not is_wanted:
             self._takeover.ledger.want_unleased(False)
@@ -120,6 +126,11 @@ class Supervisor:
         """Make this node stop everything and then report that it is idle, for the given reason."""
         self._must_report_idle, self._idle_reason = True, reason
 
+    def _on_readoption_refused(self) -> None:
+        if self._status.is_ready:  # otherwise the units stop anyway
+            self.void_assignments("services could not be re-adopted")
+        self.reconcile()
+
     def _on_lease_expired(self) -> None:
         self.void_assignments("lease expired without quorum")
         now = self._context.now
@@ -130,11 +141,32 @@ class Supervisor:
         self._lease_expired_at = now
         self.reconcile()
 
+    # Unfencing.
+
+    def _is_idle(self) -> bool:
+        return self._local.runs_nothing
+
+    def _stop_for_unfencing(self) -> None:
+        status = self._status
+        if not status.is_guard_ready or self._is_idle() or self._must_report_idle:
+            return
+        if not (status.table.is_in_maintenance(status.nodeid) or self._is_in_maintenance_by_file):
+            self.void_assignments("the node has no access to fenced storage")
+            self.reconcile()
+
+    def _on_unfencing(self) -> None:
+        self.reconcile()
+        self.update_lease()
+
     # Hello.
 
     @property
     def _is_unsure(self) -> bool:
-        return not self._status.is_guard_ready or self.readoption.has_unreported
+        """True if something may be active on this node that the table does not show."""
+        status, readoption = self._status, self.readoption
+        is_stopping = self._must_report_idle or status.is_leaving or not status.is_ready
+        is_listed = not (readoption.has_unreported or (is_stopping and readoption.has_unlisted))
+        return not self._local.runs_only(lambda unit: is_listed)
 
     def send_hello(self) -> None:
         """Send this node's hello."""
@@ -161,12 +193,16 @@ class Supervisor:
     def report_if_due(self) -> None:
         """Tell the cluster what runs on this node, if the table is wrong about it and the answer is known."""
         status, local = self._status, self._local
-        if not (status.synchronised and status.is_guard_ready):
+        if not (status.synchronised and local.is_known):
             return
-        self.barrier.send_if_due()
+        self.barrier.send_if_due(lambda: self._is_unsure)
         if not status.participates:
-            if not local.is_busy:
+            if local.runs_nothing:
                 self.mismatch.send_idle()
+                self._takeover.ledger.want_unleased(False)  # it gets no work, and no end of maintenance
+                if status.is_leaving and not self._is_reporting and self._left_in_ring != status.ring_seq:
+                    self._report_in_ring = status.ring_seq
+                    self._send(NodeLeaving(status.ring_seq, self._idle_reason))
             return
         is_due = self._must_report_idle or status.is_leaving or (status.has_units and not status.is_ready)
         is_delayed = self._report_delay is not None and self._report_delay.pending
@@ -174,7 +210,7 @@ class Supervisor:
             return
         if not (is_due or self.readoption.has_unreported):
             return
-        if local.is_busy:
+        if not local.runs_nothing:
             self._claim_running_units()
         else:
             self._report((NodeLeaving if status.is_leaving else NodeIdle)(status.ring_seq, self._idle_reason))
@@ -185,7 +221,9 @@ class Supervisor:
             self._must_report_idle = False
             self.readoption.start()
             self.update_mode()
-        may_claim = local.strays.is_search_finished and local.host.mode is not Mode.STOP
+        # A claim names every unit that is doing work, and a stray once its stop has failed.
+        is_complete = local.runs_only() and local.strays.is_search_finished
+        may_claim = is_complete and local.host.mode is not Mode.STOP
         if may_claim and (units := self.readoption.claim()) is not None:
             self._report(NodeRunning(self._status.ring_seq, tuple(units)))
 
@@ -210,9 +248,9 @@ class Supervisor:
         self._report_in_ring = None
 
     def on_table_adopted(self) -> None:
-        """Start re-adopting the services that run here if the table received in a merge lacks them."""
+        """Start re-adopting the services that run here, which the table received in a merge may lack."""
         status = self._status
-        if status.has_units and not status.is_ready and not self._must_report_idle and self._local.is_busy:
+        if status.has_units and not self._must_report_idle and self._local.is_busy:
             self.readoption.start()
 
     # The guard, and shutdown.
@@ -220,6 +258,7 @@ class Supervisor:
     def on_guard_resumed(self, event: Resumed) -> None:
         """Take over the services that the guard has kept running since an earlier daemon."""
         self.readoption.start()
+        self._unfencing.on_services_resumed()
         self._local.on_guard_resumed(event.held)
         self._on_guard_ready()
         self.reconcile()
@@ -228,6 +267,7 @@ class Supervisor:
     def on_guard_clean(self, event: Clean) -> None:
         """Handle the guard's report that nothing runs: it has just started, or it has stopped everything."""
         is_first = not self._status.is_guard_ready
+        self.service_lease.pause_recovery.cancel()
         if not is_first:
             self._context.log(LOG_WARNING, f"The guard has stopped all services on this node: {event.reason}")
         self.void_assignments(self._idle_reason if is_first else f"stopped by the guard: {event.reason}")
@@ -241,6 +281,8 @@ class Supervisor:
         """Continue stopping the local units, if they have to stop."""
         if self._local.host.mode is Mode.STOP or self._must_report_idle:
             self.reconcile()
+        else:
+            self.repeat_hello_if_sure()
 
     def _on_guard_ready(self) -> None:
         # Other services may delay the daemon's exit, so an earlier stop request must still prevent starts.
@@ -252,8 +294,7 @@ class Supervisor:
     def leave(self) -> bool:
         """Prepare for the daemon's exit. Return True if the daemon has to wait for AMF."""
         status = self._status
-        may_run = self._local.is_busy or (bool(status.table.cluster.units) and not status.is_guard_ready)
-        if may_run and self._may_leave_services_running():
+        if not self._local.runs_nothing and self._may_leave_services_running():
             self._context.log(LOG_NOTICE, "Leaving services running while the daemon restarts")
             self._context.machine.programs.leave_running()
             self._send(DaemonRestarting())
@@ -262,21 +303,27 @@ class Supervisor:
         status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON if counted_on else LifecycleEvent.STOP_WHILE_IDLE)
         self.reconcile()
         # The other of two nodes needs `NodeLeaving` even from an idle node, or it would wait for proof.
-        return counted_on or (bool(status.table.cluster.units) and self._takeover.ledger.is_two_node)
+        has_services = bool(status.table.cluster.units) or not status.participates
+        return counted_on or (has_services and self._takeover.ledger.is_two_node)
 
     def _may_leave_services_running(self) -> bool:
         """Return True if this node is in maintenance, or if its daemon will be back within the lease."""
         machine, takeover = self._context.machine, self._takeover
+        if self._local.runs_dlm:
+            return False  # dlm_controld would exit with its lockspaces, and the node would have to be fenced
         if self._is_in_maintenance_by_file:
             return True  # the guard knows whether a lease applies
+        if self._context.map.text(SELF_FENCE_KEY) == "yes":
+            return False  # nothing would feed the watchdog
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
-        is_safe_from_fencing = self.readoption.has_all_hellos or not takeover.ledger.fencing.config.command
+        is_safe_from_fencing = (
+            self.readoption.has_all_hellos or not takeover.ledger.fencing.config.is_configured
+        )
         return machine.is_restarting and takeover.services_survive_daemon and is_safe_from_fencing
 
     @property
     def is_stopping(self) -> bool:
         """True during shutdown, while services still run or `NodeLeaving` can be and has yet to be sent."""
         status = self._status
-        can_report = status.synchronised and status.participates
         is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
-        return is_unfinished and (self._local.is_busy or can_report)
+        return is_unfinished and (self._local.is_busy or status.synchronised)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from aisexec import icmap
 from aisexec.services.amf.cluster.status import NodeStatus
 from aisexec.services.amf.codec import Function, pack_entry, snapshot, unpack_entries
 from aisexec.services.amf.messages import SERVICE, SnapshotEntry
+from aisexec.services.amf.model import NOTHING
 from aisexec.services.base import Context
 from aisexec.services.cmap.runtime_keys import FORCE_GATHER
+from aisexec.services.definitions.messages import SERVICE as DEFINITIONS
 from aisexec.services.exchange import Exchange, Origin, State, Version
 from aisexec.services.messages import exec_id
 from aisexec.services.timers import Alarm
@@ -94,15 +96,34 @@ class TableSync:
         """Receive a part of a member's state."""
         self._exchange.on_state(nodeid, message)
 
-    def agree(self) -> Agreement:
+    def agree(self, current: Set[int]) -> Agreement:
         """Choose the winning table and amf.conf, and record in the table which members have another file."""
+        self._exchange.prefer(current)
         digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
         versions = self._exchange.versions()
-        winner = min(versions, key=lambda version: _precedence(version, digests), default=None)
+        candidates = self._candidates(versions, digests)
+        winner = min(candidates, key=lambda version: _precedence(version, digests), default=None)
         agreed = digests[min(winner.members)] if winner is not None else self._digest
         present = frozenset(one for one in self._context.members_with(SERVICE) if digests.get(one) == agreed)
         self._record_mismatches(digests, agreed)
         return Agreement(winner, len(versions) > 1, present, self._digest == agreed)
+
+    @property
+    def members_without_services(self) -> Set[int]:
+        """The members that have announced in the last exchange an amf.conf that is missing or empty."""
+        return {one for one, state in self._exchange.announcements.items() if state.latest == NOTHING.digest}
+
+    def _candidates(
+        self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
+    ) -> Sequence[Version[SnapshotEntry]]:
+        """Return the versions that may win. A table without services never outvotes one that has them.
+
+        The definitions service has already applied any removal of all services. Release 1.3.4 lacks both
+        that service and this rule.
+        """
+        if not self._context.members_with(SERVICE) <= self._context.members_with(DEFINITIONS):
+            return versions
+        return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
 
     def finish(self) -> None:
         """End the exchange. A participating node now has the same table as the rest of the ring."""

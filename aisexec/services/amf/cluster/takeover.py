@@ -1,27 +1,33 @@
 """Releases the assignments of lost nodes when the ledger allows it (see aisexec.services.ledger).
 
-A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them.
+A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them. If some of
+its services take long to stop, `ReleaseUnit` frees the faster ones earlier.
 """
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Callable, Set
 
+from aisexec.services.amf.cluster.reverted import RevertedNodes
 from aisexec.services.amf.cluster.status import NodeStatus
-from aisexec.services.amf.messages import ReleaseNode, Send
+from aisexec.services.amf.cluster.stop_times import StopTimes
+from aisexec.services.amf.messages import ReleaseNode, ReleaseUnit, Send
+from aisexec.services.amf.runner.local_units import LocalUnits
 from aisexec.services.amf.table.records import Phase
-from aisexec.services.base import Context
-from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.fencing import FencePolicy
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.messages import Claim, Use
 from aisexec.totem.types import LOG_NOTICE
 
 
 class Takeover:
     """AMF's questions to the ledger, and the nodes whose release AMF waits for."""
 
-    def __init__(self, context: Context, status: NodeStatus, send: Send, ledger: Ledger) -> None:
-        self._context = context
+    def __init__(
+        self, local: LocalUnits, status: NodeStatus, send: Send, ledger: Ledger, on_change: Callable[[], None]
+    ) -> None:
+        host = local.host
+        self._local, self._context = local, host.context
         self._status = status
         self._send = send
         self.ledger = ledger
@@ -31,11 +37,44 @@ class Takeover:
         """The mismatched members that have reported in this ring that they run nothing."""
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        ledger.set_fence_policy(FencePolicy(self._is_in_maintenance, self._hosts_services, self._workload))
+        self._releasing_units: set[int] = set()
+        self.reverted = RevertedNodes(host.context, status, ledger, on_change)
+        self.stop_times = StopTimes(host, status, self._announce_stop_time)
+        self._stages = 0.0, 0.0
+        """The longest `StopTimes.stages` of all versions of amf.conf under which something may run here."""
+        self._awaits_outdated = False
+        """True while this node's record has to allow for components of an earlier amf.conf."""
+        facts = self._is_in_maintenance, self._hosts_services, self._workload, self.stop_times.of_node
+        ledger.set_fence_policy(FencePolicy(*facts, lambda: status.awaited, lambda: local.runs_nothing))
+
+    @property
+    def _runs_only_configured(self) -> bool:
+        return self._local.runs_only(lambda unit: not unit.runs_outdated)
+
+    def _announce_stop_time(self) -> None:
+        """Announce this node's stop times, which have to hold for everything that runs here.
+
+        While anything of an earlier amf.conf runs, the stored time is not lowered and no new digest is given.
+        """
+        here = self._status.nodeid
+        stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
+        self._awaits_outdated = not self._runs_only_configured
+        if self._awaits_outdated:
+            old_seconds, old_digest = self.ledger.recorded_stop(here)
+            self._stages = max(stages[0], self._stages[0]), max(stages[1], self._stages[1])
+            self.ledger.set_stop_time(max(sum(self._stages), old_seconds), digest * (digest == old_digest))
+        else:
+            self._stages = stages
+            self.ledger.set_stop_time(sum(stages), digest)
+
+    def on_local_change(self) -> None:
+        """Announce the times of the current amf.conf once the last outdated component has stopped."""
+        if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
+            self._announce_stop_time()
 
     def claim(self) -> Claim:
         """Return which services this partition may run."""
-        claim = self.ledger.claim(Use.SERVICES)
+        claim = self.reverted.limit(self.ledger.claim(Use.SERVICES))
         return Claim.OWN if claim is Claim.EVERYTHING and self._is_peer_unreported else claim
 
     @property
@@ -60,8 +99,17 @@ class Takeover:
 
     def on_new_ring(self, lost: Set[int]) -> None:
         """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
-        self.lost, self.idle, self._releasing = set(lost), set(), set()
+        table = self._status.table
+        if not table.all_are_current:  # a snapshot from release 1.3.4 has no leftovers
+            table.leftovers.clear()
+        if not self.ledger.has_provider:  # lost nodes are released at once
+            table.leftovers &= table.present
+        self.lost = {*lost, *(table.leftovers - table.present)}
+        self.idle, self._releasing = set(), set()
+        self._releasing_units.clear()
         self._logged &= self.lost
+        self.stop_times.on_new_ring()
+        self.reverted.on_new_ring(self.lost)
         self.update_ledger()
 
     def update_ledger(self) -> None:
@@ -76,6 +124,8 @@ class Takeover:
 
     def is_released(self, nodeid: int) -> bool:
         """Return True if a node that does not participate is known to run no services."""
+        if self.reverted.may_run_services(nodeid):
+            return False
         if nodeid in self._context.members:
             return nodeid in self.idle or nodeid not in self._context.aisexec_members
         # The table also knows of maintenance on nodes of release 1.3.4, which have no ledger.
@@ -92,14 +142,37 @@ class Takeover:
             for nodeid in sorted(filter(self.is_released, self.lost - self._releasing)):
                 self._releasing.add(nodeid)
                 self._send(ReleaseNode(status.ring_seq, nodeid))
+            if table.present <= self.ledger.members:  # release 1.3.4 can free only whole nodes
+                self._release_units()
+
+    def confirm_stopped(self, nodeid: int) -> None:
+        """Accept an operator's word that a member which has returned as corosync runs no services."""
+        self._send(ReleaseNode(self._status.ring_seq, nodeid))
+
+    def _release_units(self) -> None:
+        table = self._status.table
+        nodes = {one for one in self.lost - self._releasing if not table.runs_without_lease(one)}
+        # The times in this node's amf.conf say nothing about a node that has run other definitions.
+        nodes = {one for one in nodes if self.ledger.recorded_stop(one)[1] == self.stop_times.digest(one)}
+        for unit in table.cluster.units if nodes else ():
+            is_awaited = unit.nodeid in nodes and unit.number not in self._releasing_units
+            if not (is_awaited and table.unit_assignments[unit.number]):
+                continue
+            seconds = self.stop_times.of_unit(unit)
+            if seconds is not None and self.ledger.has_stopped(unit.nodeid, seconds):
+                self._releasing_units.add(unit.number)
+                self._send(ReleaseUnit(self._status.ring_seq, unit.number))
 
     def on_reload(self) -> None:
         """Allow the releases in flight to be repeated, because all nodes drop them for their old digest."""
         self._releasing.clear()
+        self._releasing_units.clear()
+        self.stop_times.on_reload()
 
     def on_released(self, nodeid: int) -> None:
         """Stop waiting for a node whose `ReleaseNode` has been delivered."""
         self.lost.discard(nodeid)
+        self.reverted.on_released(nodeid)
         self.update_ledger()
 
     def log_lost_nodes(self) -> None:
@@ -110,6 +183,8 @@ class Takeover:
         for nodeid in sorted(self.lost - self._logged):
             if nodeid in table.mismatched:
                 outlook = "fail over when it has stopped them (its amf.conf differs)"
+            elif self.reverted.may_run_services(nodeid):
+                outlook = f"are waiting for {self.reverted.describe_wait(nodeid)}"
             elif table.is_in_maintenance(nodeid):
                 outlook = "do not fail over, because it is in maintenance"
             else:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from aisexec.services.amf.drivers import ocf
+from aisexec.services.amf.drivers import ocf, replicas
 from aisexec.services.amf.drivers.dispatcher import Steps
 from aisexec.services.amf.drivers.environment import Mode, UnitEnvironment
 from aisexec.services.amf.drivers.ocf import Action
-from aisexec.services.amf.drivers.process import ProcessDriver
-from aisexec.services.amf.drivers.replicas import META, clone_variables, nodes_with_role, notify_variables
+from aisexec.services.amf.drivers.process import NO_OPERATION, ProcessDriver
 from aisexec.services.amf.messages import NotifyAgents
-from aisexec.services.amf.model import Check, Component
+from aisexec.services.amf.model import Check, Component, Group
 from aisexec.services.amf.table.records import ACTIVE
 from aisexec.services.programs import Command, Ran
 
@@ -41,6 +39,11 @@ class AgentDriver(ProcessDriver):
             self._effective[component.name] = cached = component, metadata, promoted, result
         return cached[3]
 
+    def stop_timeout(self, component: Component) -> float:
+        is_promoted = component.name == self.promoted
+        demotion = self._timeout(component, "demote", ocf.START_TIMEOUT) if is_promoted else 0.0
+        return demotion + super().stop_timeout(component)
+
     def start(self, component: Component) -> Steps:
         """Read the agent's metadata, probe the resource, stop any remains of it, start it and monitor it."""
         yield from self._read_metadata(component)
@@ -50,9 +53,12 @@ class AgentDriver(ProcessDriver):
             return ocf.describe_result(probe)
         may_stay = () if component.promotes else ocf.RUNNING
         if probe.status not in (*may_stay, ocf.NOT_RUNNING):
-            stopped = yield from self._act(component, Action("stop", times.terminate), keeps=True)
+            command = self.stop_remains_command(component, times.terminate, keeps=True)
+            stopped = yield from self._env.run(component, command, times.terminate)
             if stopped.status:
                 return f"a previous instance cannot be stopped: {ocf.describe_result(stopped)}"
+        if probe.status in may_stay and component.prepare:
+            yield from self.take_over(component)
         if problem := (yield from self._prepare(component)):
             return problem
         yield from self._notify_before(component, "start")
@@ -61,7 +67,16 @@ class AgentDriver(ProcessDriver):
             return ocf.describe_result(started)
         self._notify_after(component, "start")
         problem = yield from self.check_now(component)
+        for _ in range(component.check_options.rise - 1):
+            if not problem:
+                yield from self._env.waiter.sleep(self._monitor(component).period)
+                problem = yield from self.check_now(component)
         return problem and f"it was started, but {problem}"
+
+    def take_over(self, component: Component) -> Steps:
+        timeout = ocf.START_TIMEOUT
+        command = self.action_command(component, Action("start", timeout), keeps=True)
+        return self._env.run(component, command._replace(argv=NO_OPERATION, keeps=False), timeout)
 
     def stop(self, component: Component) -> Steps:
         """Have the guard run the agent's stop action, which it recorded when the resource was started."""
@@ -84,10 +99,10 @@ class AgentDriver(ProcessDriver):
 
     def change_role(self, component: Component, operation: str) -> Steps:
         """Promote or demote a replica. It counts as promoted until a monitor confirms its demotion."""
-        timeout = ocf.action_seconds(self._actions(component).get(operation, {}), "timeout")
+        timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
         yield from self._notify_before(component, operation)
-        result = yield from self._act(component, Action(operation, timeout or ocf.START_TIMEOUT), keeps=True)
+        result = yield from self._act(component, Action(operation, timeout), keeps=True)
         if result.status:
             return ocf.describe_result(result)
         self._notify_after(component, operation)
@@ -113,27 +128,45 @@ class AgentDriver(ProcessDriver):
     def action_command(self, component: Component, action: Action, *, keeps: bool = False) -> Command:
         """Return the command that runs an action of a component's agent."""
         unit = self._env.unit
-        variables = notify_variables(self._env.host.table, unit, action.name, unit)
+        variables = replicas.action_variables(self._env.host.table, unit, component, action.name)
         return ocf.build_command(self._with_variables(component), unit.node, action, variables, keeps=keeps)
+
+    def stop_remains_command(self, component: Component, timeout: float, *, keeps: bool = False) -> Command:
+        """Return the command that stops a resource which a probe has found, such as after a power failure.
+
+        A replica's own agent is notified first, as for a recovery, so that it can repair what it has to stop.
+        """
+        command = self.action_command(component, Action("stop", timeout), keeps=keeps)
+        if not (component.promotes and self.is_notified(component)):
+            return command
+        unit, table = self._env.unit, self._env.host.table
+        message = NotifyAgents(unit.number, "stop", after=False, request=0)
+        variables = replicas.notification_variables(table, unit, component, message, has_failed=True)
+        return ocf.with_notification(command, variables)
+
+    def is_notified(self, component: Component) -> bool:
+        """Return True if the component's agent takes part in the notifications of its service."""
+        return component.wants_notifications and replicas.is_clone(self._group, component)
 
     def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
         """Return the command and timeout of an agent's notify action, or None if it has none."""
         timeout, unit, table = self._notify_timeout(component), self._env.unit, self._env.host.table
         if not timeout:
             return None
-        variables = notify_variables(table, unit, message.operation, table.cluster.units[message.unit])
-        variables[f"{META}notify_type"] = "post" if message.after else "pre"
-        variables[f"{META}notify_operation"] = message.operation
+        has_failed = component.name in self._env.faults
+        variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
         component, action = self._with_variables(component), Action("notify", timeout)
-        return ocf.build_command(component, unit.node, action, variables, keeps=False), timeout
+        # The agent of a failed resource may start it again, in order to stop it cleanly.
+        return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
 
     def _prepare_command(self, component: Component) -> Command:
         unit, host = self._env.unit, self._env.host
+        active = replicas.nodes_with_role(host.table, unit, ACTIVE, confirmed=False)
         variables = {
             **ocf.base_variables(component, unit.node),
             **host.context.machine.agent_environment,
             **super()._prepare_command(component).env,
-            "SA_AMF_ACTIVE_NODE": " ".join(nodes_with_role(host.table, unit, ACTIVE, confirmed=False)),
+            "SA_AMF_ACTIVE_NODE": " ".join(active),
         }
         return Command(component.prepare, variables, keeps=False)
 
@@ -145,11 +178,16 @@ class AgentDriver(ProcessDriver):
         return self._act(component, Action("monitor", self._monitor(component).duration))
 
     def _read_metadata(self, component: Component) -> Steps:
-        result = yield from self._act(component, Action("meta-data", ocf.METADATA_TIMEOUT))
+        timeout = ocf.action_timeout(component, "", "meta-data", ocf.METADATA_TIMEOUT)
+        result = yield from self._act(component, Action("meta-data", timeout))
         self._metadata[component.name] = result.output
 
-    def _actions(self, component: Component) -> Mapping[str, Mapping[str, str]]:
-        return ocf.parse_actions(self._metadata.get(component.name, ""))
+    @property
+    def _group(self) -> Group:
+        return self._env.host.table.cluster.groups[self._env.unit.group]
+
+    def _timeout(self, component: Component, action: str, default: float) -> float:
+        return ocf.action_timeout(component, self._metadata.get(component.name, ""), action, default)
 
     def _monitor(self, component: Component) -> Check:
         check = self.effective(component).check
@@ -158,17 +196,18 @@ class AgentDriver(ProcessDriver):
 
     def _with_variables(self, component: Component) -> Component:
         host, component = self._env.host, self.effective(component)
-        shared, clone = host.context.machine.agent_environment, clone_variables(host.table, self._env.unit)
+        shared = host.context.machine.agent_environment
+        clone = replicas.clone_variables(self._group, self._env.unit, component)
         return replace(component, env=(*shared.items(), *clone.items(), *component.env))
 
     def _notify_timeout(self, component: Component) -> float:
         """Return the timeout of the agent's notify action, or 0 if it has no such action."""
-        action = self._actions(component).get("notify")
-        return 0.0 if action is None else ocf.action_seconds(action, "timeout") or ocf.NOTIFY_TIMEOUT
+        actions = ocf.parse_actions(self._metadata.get(component.name, ""))
+        return self._timeout(component, "notify", ocf.NOTIFY_TIMEOUT) if "notify" in actions else 0.0
 
     def _should_notify(self, component: Component) -> bool:
-        mode = self._env.host.mode
-        return bool(self._notify_timeout(component)) and component.promotes and mode is Mode.RUN
+        is_notified = self.is_notified(component) and bool(self._notify_timeout(component))
+        return is_notified and self._env.host.mode is Mode.RUN
 
     def _notify_before(self, component: Component, operation: str) -> Steps:
         """Announce an operation to the agents of all replicas, and wait for them or for the timeout."""

@@ -40,6 +40,10 @@ class Host:
     registry: Registry
     notifier: AgentNotifier
     mode: Mode = Mode.STOP
+    recorded_primaries: set[int] = field(default_factory=set)
+    """The groups for which enough disks record this node as the primary, so that it may be promoted."""
+    unfencing_problem: str = ""
+    """Why this node cannot unfence itself, so that every start fails; or an empty string."""
 
 
 class Fault(NamedTuple):

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from aisexec.services.amf.drivers.dispatcher import Steps
 from aisexec.services.amf.drivers.process import ProcessDriver
-from aisexec.services.amf.model import Component
-from aisexec.services.programs import Mount
+from aisexec.services.amf.model import Check, Component
+from aisexec.services.programs import Command, Mount
+
+CLUSTER_FILE_SYSTEMS: Final = ("gfs2", "ocfs2")
+"""The types on which even stat(2) of the mount point blocks until a lost node has been fenced."""
 
 
 class MountDriver(ProcessDriver):
@@ -15,6 +20,12 @@ class MountDriver(ProcessDriver):
         mount, timeout = Mount(*component.mount), component.times.instantiate
         self._env.host.programs.mount(self._env.waiter.expect(), component.name, mount, timeout)
         return (yield).problem
+
+    def check_command(self, component: Component, check: Check) -> Command:
+        mount = Mount(*component.mount)
+        if mount.type in CLUSTER_FILE_SYSTEMS and check.argv == ("mountpoint", "-q", mount.directory):
+            check = check._replace(argv=("findmnt", "--types", mount.type, "--source", mount.device))
+        return super().check_command(component, check)
 
     def stop(self, component: Component) -> Steps:
         self._unwatch(component)

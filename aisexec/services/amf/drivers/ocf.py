@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from aisexec.services.amf.model import OCF_ROOT, Check, Component
+from aisexec.services.amf.model import META, OCF_ROOT, Check, Component
 from aisexec.services.amf.names import resource_name
 from aisexec.services.programs import Command, Ran
 
@@ -37,6 +37,16 @@ FEATURE_SET: Final = "3.16.2"
 METADATA_TIMEOUT: Final = 10.0
 START_TIMEOUT, STOP_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 60.0, 30.0, 20.0, 10.0
 """The default timeouts and monitor interval in seconds, used if neither amf.conf nor the agent sets them."""
+
+STOP_REPLICA: Final = (
+    f'"$0" "$1" && exit; failure=$?; {META}name=monitor "$0" monitor;'
+    f' case $? in 8|9|191) {META}name=demote "$0" demote; exec "$0" "$1";; esac; exit $failure'
+)
+"""A script that stops a replica, and demotes it if the agent refuses to stop a promoted one.
+
+The guard stops a primary by itself when the lease expires. It tries the stop first, because a demotion may
+restart the database, and all actions share the stop timeout for which the other nodes wait.
+"""
 
 METADATA_CACHE_SIZE: Final = 64
 """The number of agents whose parsed metadata is cached."""
@@ -66,6 +76,12 @@ def action_seconds(action: Mapping[str, str], key: str) -> float:
     """Return a duration attribute of an action in seconds, or 0 if it is missing or malformed."""
     match = _TIME.fullmatch(action.get(key, "").strip())
     return float(match[1]) * _SECONDS.get(match[2], 1.0) if match else 0.0
+
+
+def action_timeout(component: Component, metadata: str, action: str, default: float) -> float:
+    """Return the timeout of an action from `timeouts` in amf.conf, or else from the agent's metadata."""
+    advised = action_seconds(parse_actions(metadata).get(action, {}), "timeout")
+    return dict(component.timeouts).get(action) or advised or default
 
 
 def with_agent_timeouts(component: Component, metadata: str, *, promoted: bool = False) -> Component:
@@ -117,7 +133,24 @@ def build_command(
     stop = _action_variables(Action("stop", component.times.terminate))
     variables = (f"{name}={value}" for name, value in {**more, **_action_variables(action)}.items())
     argv = "env", *variables, program, action.name
-    return Command(argv, {**env, **stop}, component.terminate, last=component.carries)
+    ending = ("/bin/sh", "-c", STOP_REPLICA) if component.promotes else ()
+    return Command(argv, {**env, **stop}, (*ending, *component.terminate), last=component.carries)
+
+
+def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
+    """Return a command that runs the notify action with these variables, and then the stop action.
+
+    One command runs both, so that a process which the first starts lives until the second stops it.
+    """
+    program, action = stop.argv[-2:]
+    script = f'{META}name=notify "$0" notify; exec "$0" "$1"'
+    assigned = (f"{name}={value}" for name, value in variables.items())
+    return stop._replace(argv=("env", *assigned, "/bin/sh", "-c", script, program, action))
+
+
+def component_of(command: Command) -> str:
+    """Return the name of the component whose agent a command belongs to, or "" for any other command."""
+    return command.env.get("SA_AMF_COMPONENT_NAME", "") if "OCF_RESOURCE_INSTANCE" in command.env else ""
 
 
 def base_variables(component: Component, node: str) -> dict[str, str]:

@@ -10,9 +10,12 @@ from typing import Final
 
 from aisexec.services.amf.drivers.dispatcher import Steps
 from aisexec.services.amf.drivers.environment import UnitEnvironment
-from aisexec.services.amf.drivers.systemd import is_inconclusive
+from aisexec.services.amf.drivers.systemd import UNLESS_MISSING, is_inconclusive
 from aisexec.services.amf.model import Check, Component, Kind, Times
 from aisexec.services.programs import Command, Ran, describe_failure
+
+NO_OPERATION: Final = ("true",)
+"""A command that only carries a stop command to the guard."""
 
 FIRST_CHECK_INTERVAL: Final = 0.2
 """Seconds between attempts at the first check of a component that has just been started."""
@@ -31,12 +34,20 @@ class ProcessDriver:
         """Return the component with the timeouts and check interval that apply on this node."""
         return component
 
+    def stop_timeout(self, component: Component) -> float:
+        """Return the seconds that a clean stop of the component may take."""
+        return self.effective(component).times.terminate
+
     def start(self, component: Component) -> Steps:
         """Start a component, and wait until it has registered and passed its check, where those apply."""
         problem = (yield from self._prepare(component)) or (yield from self._launch(component))
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
         return problem or (yield from self._await_first_check(component))
+
+    def take_over(self, component: Component) -> Steps:
+        """Tell the guard how to stop a component that already runs, in case its start fails early."""
+        return self._run(component, NO_OPERATION, component.times.instantiate)
 
     def stop(self, component: Component) -> Steps:
         """Run a component's stop commands, then have the guard kill whatever is left of it."""
@@ -53,7 +64,8 @@ class ProcessDriver:
 
     def check_command(self, component: Component, check: Check) -> Command:
         """Return the command for a component's periodic check."""
-        return self._command(component, check.argv)
+        command = self._command(component, check.argv)
+        return command._replace(user=component.check_options.user or command.user)
 
     def check_problem(self, component: Component, result: Ran) -> str:
         """Return the problem that a periodic check has found, or an empty string."""
@@ -66,7 +78,10 @@ class ProcessDriver:
     def check_now(self, component: Component) -> Steps:
         """Run a component's check at once. A component without a check counts as failed."""
         check = component.check
-        return "no check" if check is None else (yield from self._run(component, check.argv, check.duration))
+        if check is None:
+            return "no check"
+        result = yield from self._env.run(component, self.check_command(component, check), check.duration)
+        return _problem(check.argv, result)
 
     def _prepare(self, component: Component) -> Steps:
         if not component.prepare:
@@ -81,7 +96,7 @@ class ProcessDriver:
     def _launch(self, component: Component) -> Steps:
         env, timeout = self._env, component.times.instantiate
         if component.kind is Kind.CLEANUP:  # a no-op, through which the guard learns the cleanup command
-            command = self._command(component, ("true",))._replace(last=True)
+            command = self._command(component, NO_OPERATION)._replace(last=True)
             result = yield from env.run(component, command, timeout)
             return "" if result.status == 0 else "it cannot be prepared"
         if component.kind is Kind.PROGRAM or component.aware:  # an SA-aware command may daemonise or not
@@ -112,11 +127,13 @@ class ProcessDriver:
         if check is None:
             return ""
         deadline = context.now + component.times.instantiate
+        passes = 0
         while not (fault := self._env.fault_of(component)):
-            problem = yield from self._run(component, check.argv, check.duration)
-            if not problem or context.now >= deadline:
+            problem = yield from self.check_now(component)
+            passes = 0 if problem else passes + 1
+            if passes >= component.check_options.rise or (problem and context.now >= deadline):
                 return problem and f"its check fails: {problem}"
-            yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL)
+            yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else check.period)
         return f"it {fault}"
 
     def _unwatch(self, component: Component) -> None:
@@ -147,6 +164,8 @@ class ProcessDriver:
             **dict(component.env),
         }
         stop = component.cleanup or (() if component.kind is Kind.PROGRAM else component.terminate)
+        if component.systemd_unit and stop:
+            stop = (*UNLESS_MISSING, *stop)
         identity = component.user, component.directory, component.limits
         return Command(argv, variables, stop, keeps, True, *identity, last=keeps and component.carries)
 

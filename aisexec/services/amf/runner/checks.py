@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Iterable, Mapping
 from typing import Any
 
@@ -21,6 +22,10 @@ class Checks:
         self._drivers = drivers
         self._pending: dict[int, Component] = {}
         """The monitored components, keyed by the request number of their timer or of their running check."""
+        self._failures: Counter[str] = Counter()
+        """The number of consecutive failed checks of each component."""
+        self.problems: dict[str, str] = {}
+        """The result of each component's check while it is failing, but less often than `fall` allows."""
         self._watched: set[str] = set()
         """The components that need no polling, because systemd notifies the guard when they exit."""
 
@@ -31,6 +36,8 @@ class Checks:
         """Cancel all checks."""
         self._pending.clear()
         self._watched.clear()
+        self._failures.clear()
+        self.problems.clear()
 
     def start(self, component: Component) -> None:
         """Begin monitoring a component that is now running."""
@@ -40,7 +47,8 @@ class Checks:
 
     def pause(self, component: Component) -> None:
         """Cancel a component's next check, and ignore the result of one that is running."""
-        self._pending = {number: other for number, other in self._pending.items() if other is not component}
+        name = component.name
+        self._pending = {number: other for number, other in self._pending.items() if other.name != name}
 
     def schedule(self, component: Component) -> None:
         """Run a component's next check after one interval."""
@@ -51,7 +59,16 @@ class Checks:
     def stop(self, component: Component) -> None:
         """Stop monitoring a component."""
         self._watched.discard(component.name)
+        self._failures.pop(component.name, None)
+        self.problems.pop(component.name, None)
         self.pause(component)
+
+    def replace(self, old: Component, new: Component) -> None:
+        """Switch a running component to a changed check."""
+        self._failures.pop(old.name, None)
+        self.problems.pop(old.name, None)
+        self.pause(old)
+        self.schedule(new)
 
     def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
         """Stop polling a component once the guard watches it through systemd. Poll again if that fails."""
@@ -72,8 +89,13 @@ class Checks:
             number = host.dispatcher.register(self._env.waiter)
             self._pending[number] = component
             host.programs.run(number, component.name, driver.check_command(component, check), check.duration)
-        elif problem := driver.check_problem(component, event):
+            return None
+        problem = driver.check_problem(component, event)
+        self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
+        self.problems.pop(component.name, None)
+        if failures >= component.check_options.fall:
             return Fault(component, problem)
-        else:
-            self.schedule(component)
+        if problem:
+            self.problems[component.name] = problem
+        self.schedule(component)
         return None

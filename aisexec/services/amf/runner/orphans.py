@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from aisexec.services.amf.drivers.environment import Host
 from aisexec.services.amf.limits import STOP_RETRY_INTERVAL
+from aisexec.services.amf.names import short_name
 from aisexec.services.programs import Stopped
 
 ORPHAN_STOP_TIMEOUT: Final = 10.0
@@ -16,8 +17,9 @@ ORPHAN_STOP_TIMEOUT: Final = 10.0
 class Orphans:
     """Stops orphans, retrying until the guard confirms. `bool(orphans)` is True while any may still run."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, unstoppable: set[str]) -> None:
         self._host = host
+        self._unstoppable = unstoppable
         self._running: set[str] = set()
 
     def __bool__(self) -> bool:
@@ -40,6 +42,9 @@ class Orphans:
         if not isinstance(event, Stopped):  # the retry timer
             self._stop(component)
         elif event.problem:
+            if short_name(component) != "mount":  # as in a unit, a busy file system is no reason for a fence
+                self._unstoppable.add(component)
             self._host.dispatcher.call_later(partial(self._on_event, component), STOP_RETRY_INTERVAL)
         else:
             self._running.discard(component)
+            self._unstoppable.discard(component)

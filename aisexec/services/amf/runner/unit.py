@@ -13,7 +13,7 @@ from typing import Any
 from aisexec.services.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
 from aisexec.services.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
-from aisexec.services.amf.messages import ErrorCleared, UnitFailed, UnitPresence, UnitReport
+from aisexec.services.amf.messages import ErrorCleared, TroubleReport, UnitFailed, UnitPresence, UnitReport
 from aisexec.services.amf.model import Component, Kind, Recovery, Unit
 from aisexec.services.amf.runner.recovery import Escalation
 from aisexec.services.amf.runner.unit_reports import UnitReporter
@@ -67,6 +67,7 @@ class UnitRunner:
             self._resume(None)
         elif starting and unit.mode is Mode.RUN:
             self._reporter.confirm_assignments(only_stops=True)
+        self._reporter.report_trouble()
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
         assert not self._is_executing, "a step must not resume its own unit"
@@ -93,6 +94,8 @@ class UnitRunner:
         if mode is Mode.HOLD:
             return None
         follows_table = mode is Mode.RUN
+        if unit.components != unit.config.components:
+            unit.take_over_checks()
         if unit.components != unit.config.components or (self._restart_requested and follows_table):
             by_operator, self._restart_requested = self._restart_requested, False
             if unit.has_controlled_running:
@@ -109,8 +112,12 @@ class UnitRunner:
             return None
         if follows_table and unit.running and not unit.is_assigned_active and unit.has_active_followers:
             # Wait for the units that run `with` and `after` this one to stop. The scheduler normally stops
-            # them first, but not when it resolves a conflict.
+            # them first, but not when it resolves a conflict, or stops only one of several copies.
             return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        if unit.is_available and unit.is_winding_down:
+            steps.withdraw()
+        if unit.running and unit.is_held_up and unit.has_stopping_dependents:
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)  # a chain of dependencies stops from its end
         return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
 
     def _next_stop(self, *, follows_table: bool) -> Steps | None:
@@ -125,14 +132,18 @@ class UnitRunner:
     def _next_start(self, *, follows_table: bool) -> Steps | None:
         unit = self.unit
         if follows_table:
+            unit.is_unproven &= self._env.host.table.retained is not None
             if unit.waits_for_conflict:
                 return _wait_for_change()
             self._reporter.confirm_assignments(only_stops=True)
+            if unit.waits_for_excluded:
+                return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         for component in unit.components:
             if component.name not in unit.running and unit.should_run(component):
-                return self._steps.start(component)
+                is_early = component.promotes and unit.waits_for_primary
+                return _wait_for_change() if is_early else self._steps.start(component)
             if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
-                return self._steps.promote(component)
+                return _wait_for_change() if unit.waits_for_record else self._steps.promote(component)
         if unit.config.is_sa_aware:
             return unit.csis.next_assignment(unit.running, follows_table=follows_table)
         return None
@@ -184,7 +195,7 @@ class UnitRunner:
                 continue
             _, key, number = held[component.name]
             unit.running.add(component.name)
-            if key.removesuffix(PROMOTED_SUFFIX) == component.key:
+            if key.removesuffix(PROMOTED_SUFFIX) in (component.key, component.full_key):
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.agent.promoted = component.name
                 self._env.exit_requests[component.name] = number
@@ -192,6 +203,8 @@ class UnitRunner:
                 unit.to_readopt.append(component)
             else:
                 unit.outdated.add(component.name)
+                if key.endswith(PROMOTED_SUFFIX):
+                    unit.outdated_primary = component.name
 
     # Events from clients.
 
@@ -232,6 +245,8 @@ class UnitRunner:
         unit = self.unit
         if isinstance(report, UnitPresence):
             self._reporter.on_presence_delivered(report.presence)
+        elif isinstance(report, TroubleReport):
+            self._reporter.on_trouble_delivered()
         elif isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
@@ -242,7 +257,7 @@ class UnitRunner:
     def on_claim_delivered(self) -> None:
         """Report the unit's presence again, after this node's `NodeRunning` message has reset it."""
         unit = self.unit
-        unit.is_only_stray = not unit.running and unit.has_stuck_stray
+        unit.is_unproven = unit.lacks_proof
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
             self._reporter.send_presence(Presence.INSTANTIATED)
 

@@ -5,16 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.services.amf.drivers.environment import Mode
+from aisexec.services.amf.limits import TEXT_MAX, TROUBLE_DELAY
 from aisexec.services.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     StepPending,
+    TroubleReport,
     UnitFailed,
     UnitPresence,
 )
 from aisexec.services.amf.model import Component
 from aisexec.services.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.timers import Alarm
 from aisexec_ipc.layouts.amf import Presence
 
 SLOW_STEP_TIME: Final = 1.0
@@ -27,6 +30,8 @@ class UnitReporter:
     def __init__(self, unit: LocalUnit) -> None:
         self._unit = unit
         self._env = unit.env
+        self._trouble_delay: Alarm | None = None
+        self._is_trouble_in_flight = False
         self.reset()
 
     def reset(self) -> None:
@@ -52,6 +57,7 @@ class UnitReporter:
                 host.send(ComponentPresence(unit.config.number, index, running))
         if unit.failure:
             self.send_failure()
+        self.on_trouble_delivered()
 
     def send_presence(self, presence: Presence, note: str = "") -> None:
         """Report the unit's presence state, with an optional note for the history."""
@@ -62,6 +68,31 @@ class UnitReporter:
         """Note that the table now shows the presence state that was sent."""
         if presence == self._presence:
             self._presence = None
+
+    def report_trouble(self, *, has_lasted: bool = False) -> None:
+        """Bring the table's record of the unit's trouble up to date. New trouble waits for TROUBLE_DELAY."""
+        host, config = self._env.host, self._unit.config
+        reason, has_failed = self._unit.trouble
+        reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        known = host.table.troubles.get(config.number)
+        if not reason and self._trouble_delay is not None:
+            self._trouble_delay.cancel()
+        is_current = (reason, has_failed) == (known[:2] if known else ("", False))
+        if is_current or self._is_trouble_in_flight or not config.nodeid:
+            return
+        if known or has_lasted:
+            self._is_trouble_in_flight = True
+            host.send(TroubleReport(config.number, reason, has_failed))
+        elif self._trouble_delay is None or not self._trouble_delay.pending:
+            self._trouble_delay = host.context.call_later(TROUBLE_DELAY, self._on_trouble_lasted)
+
+    def _on_trouble_lasted(self) -> None:
+        self.report_trouble(has_lasted=True)
+
+    def on_trouble_delivered(self) -> None:
+        """Note that no report of trouble is in flight any more, and send the next one if it is due."""
+        self._is_trouble_in_flight = False
+        self.report_trouble()
 
     def send_registration(self, component: Component, *, registered: bool) -> None:
         """Report that an externally started component has registered or unregistered."""
@@ -84,11 +115,11 @@ class UnitReporter:
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
         known = self._presence or self._env.host.table.units[config.number].presence
         # The table derives the presence of a unit that is not SA-aware from its assignments, except after a
-        # restart.
-        reports_presence = config.is_sa_aware or known is Presence.RESTARTING
+        # restart or a stop that has succeeded after all.
+        reports_presence = config.is_sa_aware or known in (Presence.RESTARTING, Presence.TERMINATION_FAILED)
         if reports_presence and not floating and presence is not known:
             self.send_presence(presence)
-        self.confirm_assignments(only_stops=False)
+        self.confirm_assignments(only_stops=unit.is_held_up)
 
     def confirm_assignments(self, *, only_stops: bool) -> None:
         """Confirm pending assignments. With `only_stops`, confirm only those whose work has stopped.

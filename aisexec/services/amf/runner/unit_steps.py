@@ -12,10 +12,14 @@ from aisexec.services.amf.model import Component, Kind, Recovery
 from aisexec.services.amf.names import short_name
 from aisexec.services.amf.runner.unit_reports import UnitReporter
 from aisexec.services.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import AmfNotice, Presence
 
 DEPENDENCY_POLL_INTERVAL: Final = 0.05
 """Seconds between tests of whether the dependents of a unit or component have stopped."""
+
+UNFENCED_POLL_INTERVAL: Final = 1.0
+"""Seconds between tests of whether the node is unfenced, while a unit waits to retry its start."""
 
 PROMOTED_SUFFIX: Final = "+"
 """The suffix that marks a component as promoted in the key that the guard stores for it."""
@@ -49,42 +53,76 @@ class UnitSteps:
     def idle(self) -> Steps:
         """Report that the unit has reached its assigned state, and wait for a change."""
         self._reporter.send_steady_state()
+        if self._unit.mode is not Mode.HOLD:
+            self._unit.failed_starts.clear()
         if self._unit.running and not self._unit.is_available:
             self._unit.is_available = True
             self._on_availability()
         yield
 
+    def withdraw(self) -> None:
+        """Tell the local dependents that the unit is about to stop."""
+        self._unit.is_available = False
+        self._on_availability()
+
     # Starting.
 
     def start(self, component: Component) -> Steps:
-        """Start a component, and fail the unit if all the configured attempts fail."""
-        unit = self._unit
+        """Make one attempt to start a component, and fail the unit if it was the last one allowed.
+
+        Nothing waits between the decision to start and counting as running, or the unit could be reported
+        as stopped in between. So a delay is a step of its own, after which the unit decides again.
+        """
+        unit, name = self._unit, component.name
+        if unit.start_delay:
+            yield from self._back_off(component)
+            return
+        if problem := self._env.host.unfencing_problem:
+            yield from self._fail(f"the node is not unfenced: {problem}")
+            return
+        failures = unit.failed_starts.pop(name, 0) + 1
         unit.enter(Activity.STARTING, component)
         self._reporter.start_slow_step_timer()
+        unit.running.add(name)
+        driver = unit.drivers[component.kind]
+        unit.takes_over_stray = unit.neighbours.strays.forget(name)
         try:
-            problem = ""
-            for attempt in range(component.attempts + component.late_attempts):
-                if attempt >= component.attempts:
-                    unit.start_delay = max(unit.start_delay, component.pause)
-                if unit.start_delay:
-                    delay, unit.start_delay = unit.start_delay, 0.0
-                    yield from self._env.waiter.sleep(delay)
-                unit.running.add(component.name)
-                unit.neighbours.strays.adopt(component.name)
-                unit.is_only_stray = False
-                problem = yield from unit.drivers[component.kind].start(component)
-                if not problem:
-                    self._keep_across_restart(component)
-                    unit.checks.start(component)
-                    return
-                unit.enter(Activity.IDLE)
-                yield from self.stop(component)
-                unit.start_delay = unit.escalation.next_start_delay(self._now)
-                unit.enter(Activity.STARTING, component)
-                if not unit.should_run(component):
-                    return
+            if unit.takes_over_stray:
+                yield from driver.take_over(component)
+            problem = yield from driver.start(component)
+        except StartCancelled:
+            return
+        finally:
+            unit.takes_over_stray = False
             unit.enter(Activity.IDLE)
-            yield from self._fail(f"{short_name(component.name)} failed to start: {problem}")
+        if not problem:
+            self._keep_across_restart(component)
+            unit.checks.start(component)
+            return
+        yield from self.stop(component)
+        unit.start_delay = unit.escalation.next_start_delay(self._now)
+        if not unit.should_run(component):
+            return
+        if failures >= component.attempts + component.late_attempts:
+            yield from self._fail(f"{short_name(name)} failed to start: {problem}")
+            return
+        unit.failed_starts[name] = failures
+        if failures >= component.attempts:
+            unit.start_delay = max(unit.start_delay, component.pause)
+
+    def _back_off(self, component: Component) -> Steps:
+        """Wait before a start. If the node is not unfenced, the wait ends as soon as it is."""
+        unit, host = self._unit, self._env.host
+        left, unit.start_delay = unit.start_delay, 0.0
+        unit.enter(Activity.STARTING, component)
+        try:
+            if not host.unfencing_problem:
+                self._reporter.start_slow_step_timer()
+                yield from self._env.waiter.sleep(left)
+                return
+            while left > 0 and host.unfencing_problem:
+                yield from self._env.waiter.sleep(min(left, UNFENCED_POLL_INTERVAL))
+                left -= UNFENCED_POLL_INTERVAL
         except StartCancelled:
             pass
         finally:
@@ -95,6 +133,7 @@ class UnitSteps:
         if component.name in self._unit.running:
             if component.kind is Kind.AGENT:
                 yield from self._unit.agent.readopt(component)
+            self._keep_across_restart(component)  # the guard may have the key of release 1.3.4
             self._unit.checks.start(component)
 
     def _keep_across_restart(self, component: Component) -> None:
@@ -111,11 +150,15 @@ class UnitSteps:
     def promote(self, component: Component) -> Steps:
         """Promote a replica, and record a fault if that fails."""
         unit = self._unit
+        if unit.data_state is DataState.STALE:  # it was adopted, or fell behind during a handover
+            yield from self._fail(f"{short_name(component.name)} was not promoted: its data is out of date")
+            return
         unit.checks.pause(component)
+        unit.agent.promoted = component.name
+        self._keep_across_restart(component)  # first, so that a restarted daemon does not report a standby
         if problem := (yield from unit.agent.change_role(component, "promote")):
             unit.add_fault(component, f"failed to be promoted: {problem}")
         else:
-            self._keep_across_restart(component)
             unit.checks.schedule(component)
 
     def demote(self, component: Component) -> Steps:
@@ -123,8 +166,8 @@ class UnitSteps:
         unit = self._unit
         unit.checks.pause(component)
         if (yield from unit.agent.change_role(component, "demote")):
-            unit.agent.promoted = ""
             yield from self.stop(component)
+            unit.agent.promoted = ""
         else:
             self._keep_across_restart(component)
             unit.checks.schedule(component)
@@ -181,7 +224,11 @@ class UnitSteps:
     def _fail(self, reason: str, *, node_failed: bool = False) -> Steps:
         """Stop the whole unit, then report its failure so that another unit takes over."""
         unit = self._unit
-        yield from self.stop_all()
+        unit.stopping_for = reason
+        try:
+            yield from self.stop_all()
+        finally:
+            unit.stopping_for = ""
         unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
         if not unit.auto_repair:
             unit.retry_delay = unit.escalation.next_retry_delay(self._now)
@@ -219,13 +266,17 @@ class UnitSteps:
         is_registered = component.name in env.host.registry.registered
         if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
             yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
-        reported = False
         while problem := (yield from stop(component)):
-            if not reported:
+            if not unit.has_failed_stop:
                 text = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
-                reported = True
+                unit.has_failed_stop = True
+            # A shell can keep a file system busy, and a proxied component may run on another machine.
+            if component.kind not in (Kind.MOUNT, Kind.EXTERNAL):
+                unit.neighbours.unstoppable.add(component.name)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
+        unit.has_failed_stop = False
+        unit.neighbours.unstoppable.discard(component.name)
         unit.running.discard(component.name)
         unit.csis.forget(component.name)
         unit.enter(Activity.IDLE)
@@ -234,8 +285,7 @@ class UnitSteps:
         env.faults.pop(component.name, None)
 
     def _await_dependents(self) -> Steps:
-        self._unit.is_available = False
-        self._on_availability()
+        self.withdraw()
         while self._unit.has_busy_dependents:
             yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
 

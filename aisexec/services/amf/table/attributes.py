@@ -1,7 +1,7 @@
 """Node attributes, as in Pacemaker: named values that OCF agents store for a node or for the cluster.
 
 A transient attribute is dropped when its node is released. A persistent one is saved in every node's state
-directory. A replica's promotion score is a transient attribute.
+directory. A replica's promotion score may be of either kind.
 """
 
 from __future__ import annotations
@@ -70,9 +70,14 @@ class Attributes(dict[AttributeKey, Attribute]):
         for key in [key for key in self if key.nodeid == nodeid and not key.persistent]:
             del self[key]
 
-    def score(self, nodeid: int, resource: str) -> int | None:
-        """Return the promotion score of a resource on a node, or None if its agent has not set one."""
+    def score(self, nodeid: int, resource: str, *, or_persistent: bool = True) -> int | None:
+        """Return the promotion score of a resource on a node, or None if its agent has not set one.
+
+        As in Pacemaker, a transient score hides a persistent one.
+        """
         value = self.value(AttributeKey(nodeid, SCORE_PREFIX + resource))
+        if value is None and or_persistent:
+            value = self.value(AttributeKey(nodeid, SCORE_PREFIX + resource, persistent=True))
         return None if value is None else parse_score(value)
 
     def persistent(self) -> Iterator[tuple[AttributeKey, Attribute]]:

@@ -20,11 +20,6 @@ def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
     return {number: tuple(others) for number, others in found.items()}
 
 
-def colocation_depth(cluster: Cluster, group: Group) -> int:
-    """Return the length of the longest chain of `with` constraints that starts at a group."""
-    return max((colocation_depth(cluster, cluster.groups[other]) + 1 for other in group.beside), default=0)
-
-
 def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan) -> Iterator[str]:
     """Yield the services that a group must run `with` but that are not planned to be active on this node."""
     for number in group.beside:

@@ -52,6 +52,23 @@ class PendingStep(NamedTuple):
     since: int
 
 
+class Trouble(NamedTuple):
+    """A problem that has not ended a unit's assignments. See `messages.TroubleReport`."""
+
+    reason: str
+    has_failed: bool
+    since: int
+
+
+class Failback(IntEnum):
+    """How far a service's delayed failback to a unit has come. Only preferences.py resets it."""
+
+    NONE = 0
+    WAITING = 1
+    """The unit is a better place than the current one, and its node is measuring the delay."""
+    DUE = 2
+
+
 @dataclass(slots=True)
 class UnitState:
     """The state of a unit, as last reported by its node."""
@@ -65,6 +82,11 @@ class UnitState:
     step: PendingStep | None = None
     registered_on: dict[int, int] = field(default_factory=dict)
     """The node on which each externally started component has registered, by component index."""
+    has_failed: bool = False
+    """True if the unit has failed, so that no healthy service moves here by choice. It outlasts `fault`."""
+    is_chosen: bool = False
+    """True while the unit is active because of an operator's move, which overrules preferences."""
+    failback: Failback = Failback.NONE
 
 
 @dataclass(slots=True)

@@ -8,24 +8,27 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from aisexec.services.amf.model import Cluster, Group, Instance, Unit
+from aisexec.services.amf.model import Cluster, Group, Instance
 from aisexec.services.amf.table.records import NodeState
+from aisexec.services.amf.table.renaming import match_units, with_component_names
+from aisexec.services.amf.table.stamps import Stamps
 from aisexec.services.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
 
 
 def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
-    """Return the table for a new configuration, matching entities by name.
+    """Return the table for a new configuration, matching units by node id and other entities by name.
 
-    New instances are held back until removed ones have stopped, but only if every member's `Hello` has
-    arrived or this node is alone. All releases must use this same condition, or their tables would diverge.
+    New instances are held back until removed ones have stopped. Release 1.3.4 does so only if every member's
+    `Hello` has arrived or it is alone. Its rings must use the same condition, or the tables would diverge.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
-    new.attributes = old.attributes
+    new.attributes, new.merges_settings = old.attributes, old.merges_settings
+    new.is_splitting = old.is_splitting
     new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
     new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}
-    units = _renumbering(old.cluster.units, cluster.units)
+    units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_are_current)
     instances = _renumbering(old.cluster.instances, cluster.instances)
     groups = _renumbering(old.cluster.groups, cluster.groups)
     _copy_states(old, new, units, instances, groups)
@@ -42,7 +45,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
                 new.orphans.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
         if before in old.orphans:
             new.orphans.setdefault(after, set()).update(old.orphans[before])
-    if has_all_hellos or len(old.present) == 1:
+    if has_all_hellos or len(old.present) == 1 or old.all_are_current:
         _hold_back_new_instances(old, new, instances)
     return new
 
@@ -50,7 +53,8 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
 def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
     """Keep new instances from starting while they may already be running.
 
-    A new instance may be a removed one under a new name, or may be running on a lost peer.
+    A new instance may be a removed one under a new name, or may be running on a lost peer. An earlier
+    reload may have removed it, so the table remembers the hosts until they have stopped or are released.
     """
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
@@ -62,8 +66,25 @@ def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int
             if assignment.may_be_active
         )
         nodes.update(filter(None, hosts), old.orphans.get(number, ()))
+    if old.all_are_current:
+        nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new)
+        new.leftovers = nodes
     for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():
         new.orphans[number] = set(nodes)
+
+
+def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
+    """Return the nodes that may run a step which its unit has lost, and which a new instance may have."""
+    nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
+    for was in old.cluster.units:
+        if was.nodeid and any(one.may_be_active for one in old.unit_assignments[was.number].values()):
+            kept = []
+            if was.number in units:
+                now = with_component_names(new.cluster.units[units[was.number]], was.components)
+                kept = [one.setup for one in now.components]
+            if any(one.setup not in kept for one in was.components):
+                nodes.add(was.nodeid)
+    return nodes
 
 
 def _copy_states(
@@ -75,19 +96,29 @@ def _copy_states(
 ) -> None:
     for before, after in units.items():
         state = old.units[before]
-        changed = old.cluster.units[before].components != new.cluster.units[after].components
-        if changed:
-            state.fault = ""  # the change may have fixed the cause
+        was, now = old.cluster.units[before], new.cluster.units[after]
+        if was.components != with_component_names(now, was.components).components:
+            state.fault, state.has_failed = "", False  # the change may have fixed the cause
         new.units[after] = state
+        if before in old.fitness:
+            new.fitness[after] = old.fitness[before]
+        if before in old.rechecking:
+            new.rechecking.add(after)
     numbers = {Entity.UNIT: units, Entity.INSTANCE: instances, Entity.GROUP: groups}
     for (entity, number), admin in old.admin.items():
         known = numbers.get(entity)
         if known is None or number in known:
             new.admin[entity, number if known is None else known[number]] = admin
+    recent = {}
+    for setting, time in old.admin_stamps.recent.items():
+        known = numbers.get(setting.entity)
+        if known is None or setting.number in known:
+            recent[setting if known is None else setting._replace(number=known[setting.number])] = time
+    new.admin_stamps = Stamps(old.admin_stamps.floor, recent)
 
 
 def _renumbering(
-    old: Iterable[Unit | Instance | Group], new: Iterable[Unit | Instance | Group]
+    old: Iterable[Instance | Group], new: Iterable[Instance | Group]
 ) -> dict[int, int]:
     """Map the old numbers to the new ones, for the entities that are in both configurations."""
     numbers = {one.name: one.number for one in new}

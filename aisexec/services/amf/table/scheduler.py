@@ -10,7 +10,8 @@ from aisexec.services.amf.limits import GROUPS_PER_MESSAGE
 from aisexec.services.amf.model import Group, Redundancy, Unit
 from aisexec.services.amf.table.assignments import issue
 from aisexec.services.amf.table.dependencies import waits_for_dependents
-from aisexec.services.amf.table.placement import place
+from aisexec.services.amf.table.fitness import shortfalls
+from aisexec.services.amf.table.preferences import Move, Reason, apply_decision, decide
 from aisexec.services.amf.table.records import (
     ACTIVE,
     NONE,
@@ -37,22 +38,43 @@ def schedule(table: Table) -> None:
 def _schedule_group(table: Table, group: Group) -> None:
     if 0 in table.maintenance:
         return
-    units = [number for number in group.units if _is_candidate(table, table.cluster.units[number])]
-    instances = [
-        table.cluster.instances[number]
-        for number in group.instances
-        if table.admin_state(Entity.INSTANCE, number) is Admin.UNLOCKED
-    ]
+    if any(other in table.dirty_groups for other in group.avoided):
+        table.dirty_groups[group.number] = None  # the services that it gives way to choose first
+        return
+    units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
     current = (one for number in group.instances for one in table.assignments[number].values())
     if group.adjusts and all(one.done for one in current):
         before = {}
-    plan = place(group, instances, units, before, table.scores(group))
+    decision = decide(table, group, units, before)
+    apply_decision(table, group, decision)
+    plan = decision.plan
     if any(plan.get(number, {}) != table.plan[number] for number in group.instances):
         table.mark_related(group.number)
     for number in group.instances:
         table.plan[number] = plan.get(number, {})
         _issue_next(table, group, number)
+    if decision.move is not None:
+        _record_move(table, decision.move)
+
+
+def _record_move(table: Table, move: Move) -> None:
+    """Give the reason for a move, which the history shows when the service is active again."""
+    source = table.cluster.units[move.source]
+    names = ", ".join(table.cluster.groups[number].label for number in sorted(move.others))
+    reason = {
+        Reason.FOLLOWER: f"{names} cannot run there",
+        Reason.SEPARATION: f"kept apart from {names}",
+        Reason.FAILBACK: "failback",
+    }[move.reason]
+    for instance, assignment in table.unit_assignments[move.source].items():
+        if assignment.may_be_active:
+            table.handovers[instance] = f"{source.label}: {reason}"
+
+
+def candidates(table: Table, group: Group) -> list[int]:
+    """Return the units of a group that placement may use, in order of preference."""
+    return [number for number in group.units if _is_candidate(table, table.cluster.units[number])]
 
 
 def _is_candidate(table: Table, unit: Unit) -> bool:
@@ -82,7 +104,8 @@ def _issue_next(table: Table, group: Group, instance: int) -> None:
     plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
     for unit, role in plan.items():
         is_assigned = unit in current and current[unit].role is ACTIVE
-        if role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit):
+        is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
+        if is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
             issue(table, instance, unit, ACTIVE)
     actives = table.actives(instance)
     confirmed = [unit in actives for unit, role in plan.items() if role is ACTIVE]
@@ -97,7 +120,22 @@ def _may_run_elsewhere(table: Table, group: Group, instance: int, unit: int) -> 
     """Return True if activating the unit could make the instance run twice."""
     if table.retained is not None and instance not in table.retained:
         return True
+    if (
+        table.is_splitting
+    ):  # rule WITHHOLD: the other side may deliver other messages, and choose another unit
+        return True
     return has_single_active(group) and (instance in table.orphans or bool(table.conflicts(instance, unit)))
+
+
+def _may_meet_excluded(table: Table, unit: Unit) -> bool:
+    """Return True if a service that must stay apart from the unit's may still be active on its node."""
+    for number in table.ties.excluded[unit.group]:
+        other = table.ties.units.get((number, unit.nodeid))
+        if other and any(one.may_be_active for one in table.unit_assignments[other.number].values()):
+            return True
+        if any(unit.nodeid in table.orphans.get(one, ()) for one in table.cluster.groups[number].instances):
+            return True
+    return False
 
 
 def _is_in_maintenance(table: Table, unit: int) -> bool:
@@ -109,7 +147,10 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
     config = table.cluster.units[unit]
     has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
     if current.role is ACTIVE and planned is not ACTIVE:
-        table.handovers[instance] = f"{config.label}: {_handover_reason(table, config)}"
+        # A move by preference has recorded its reason already if the stop had to wait for dependents.
+        reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
+        if reason or not (table.all_are_current and known.startswith(f"{config.label}: ")):
+            table.handovers[instance] = f"{config.label}: {reason or 'moved'}"
         table.previous_active[instance] = PreviousActive(unit, quiesced=True)
         table.switchovers += 1
         keys = (*scopes(config), (Entity.INSTANCE, instance))
@@ -121,7 +162,8 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
 
 def _handover_reason(table: Table, unit: Unit) -> str:
     missing = table.missing_dependencies(table.cluster.groups[unit.group])
-    return next(table.obstacles(unit), None) or (f"{missing[0]} does not run" if missing else "moved")
+    reason = next(table.obstacles(unit), None) or next(shortfalls(table, unit), None)
+    return reason or (f"{missing[0]} does not run" if missing else "")
 
 
 def _complete_shutdowns(table: Table) -> None:

@@ -9,8 +9,10 @@ from aisexec.services.amf.messages import (
     ComponentPresence,
     ErrorCleared,
     ErrorReported,
+    FailbackDue,
     RunningUnit,
     StepPending,
+    TroubleReport,
     UnitFailed,
     UnitPresence,
     UnitReport,
@@ -18,15 +20,18 @@ from aisexec.services.amf.messages import (
 from aisexec.services.amf.model import Kind
 from aisexec.services.amf.names import EntityRef
 from aisexec.services.amf.table.assignments import complete_if_confirmed, confirm, issue, release
-from aisexec.services.amf.table.attributes import AttributeKey
+from aisexec.services.amf.table.attributes import SCORE_PREFIX, AttributeKey
+from aisexec.services.amf.table.preferences import note_failure
 from aisexec.services.amf.table.records import (
     ACTIVE,
     QUIESCED,
     STANDBY,
+    Failback,
     HistoryEvent,
     NodeState,
     PendingStep,
     Phase,
+    Trouble,
     UnitState,
 )
 from aisexec.services.amf.table.state import Table, is_adoptable
@@ -50,6 +55,7 @@ def enter_phase(table: Table, phase: Phase) -> None:
 
 def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
+    table.leftovers.discard(nodeid)
     for instance in list(table.orphans):
         clear_orphans(table, instance, nodeid)
     for number, state in enumerate(table.units):
@@ -178,6 +184,13 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
                 set_node_fault(table, sender, report.reason)
         case ErrorReported() | ErrorCleared():
             _apply_error(table, report, time)
+        case TroubleReport(unit, reason, has_failed) if table.cluster.units[unit].nodeid == sender:
+            table.troubles.pop(unit, None)
+            if reason:
+                table.troubles[unit] = Trouble(reason, has_failed, time)
+        case FailbackDue(unit) if table.units[unit].failback is Failback.WAITING:
+            table.units[unit].failback = Failback.DUE
+            table.mark_group(table.cluster.units[unit].group)
 
 
 def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
@@ -212,6 +225,7 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
     unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
     if not any(one.serial <= report.serial for one in table.unit_assignments[unit.number].values()):
         return  # a duplicate, or the unit had no assignment
+    note_failure(table, unit, time)
     release(table, unit, time, reason, report.serial)
     state.presence, state.since, state.note = Presence.UNINSTANTIATED, time, reason
     state.fault, state.step = "" if report.auto_repair else reason, None
@@ -243,7 +257,8 @@ def repair_unit(table: Table, unit: int) -> None:
 
 def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
     """Set or delete a node attribute. Reschedule the node's replicas, as it may be a promotion score."""
-    if table.attributes.put(key, value, time, if_newer=if_newer) and not key.persistent:
+    may_be_score = not key.persistent or (table.all_are_current and key.name.startswith(SCORE_PREFIX))
+    if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
         for unit in table.cluster.units:
             if unit.nodeid == key.nodeid and unit.replica is not None:
                 table.mark_group(unit.group)

@@ -1,0 +1,38 @@
+"""Parse the hooks of a service: the commands that run on a node when the service's state there changes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from aisexec.config.amf.building import Builder
+from aisexec.config.amf.check_options import duration, user
+from aisexec.config.amf.commands import argv
+from aisexec.config.amf.grammar import Item
+from aisexec.config.amf.local_checks import check_command
+from aisexec.services.amf.model import HOOK_TIMEOUT, Hook, LocalState
+
+HOOKS: Final[Mapping[str, LocalState | None]] = {
+    **{f"on_{state.value}": state for state in LocalState},
+    "on_change": None,
+}
+"""The keys of the hooks, in the order in which they run."""
+
+HOOK_KEYS: Final = (*HOOKS, *(f"{key}_user" for key in HOOKS), "hook_user", "hook_timeout")
+
+
+def hooks_of(items: Mapping[str, Item], builder: Builder, *, is_here: bool) -> tuple[Hook, ...]:
+    """Return the hooks among a service's lines. `is_here` is True if the service may run on this node."""
+    for key in (key for key in HOOK_KEYS if key in items and key not in HOOKS):
+        concerned = HOOKS if key.startswith("hook_") else (key.removesuffix("_user"),)
+        if items.keys().isdisjoint(concerned):
+            builder.problems.error(items[key].where, f"{key!r} without a hook", "remove it")
+    timeout = duration(items.get("hook_timeout"), builder) or HOOK_TIMEOUT
+    default_user, hooks = user(items.get("hook_user"), builder), []
+    for key in (key for key in HOOKS if key in items):
+        command = argv(items[key], builder.problems)
+        if is_here:
+            check_command(items[key], command, builder)
+        own_user = user(items.get(f"{key}_user"), builder)
+        hooks.append(Hook(HOOKS[key], command, own_user or default_user, timeout))
+    return tuple(hooks)

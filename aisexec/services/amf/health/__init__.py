@@ -1,0 +1,7 @@
+"""The health model: pure functions from what this node knows to the records in aisexec_ipc.health.
+
+view                    what this node knows: the table, and the ledger's answers
+service, targets        the state of a service, and the nodes that could take it over
+nodes                   the state of a node
+observer                builds a view from the running services; the entry point for the rest of the daemon
+"""

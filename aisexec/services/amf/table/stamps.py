@@ -1,0 +1,47 @@
+"""When each administrative setting last changed, so that two histories can be merged setting by setting.
+
+A stamp is `Table.admin_time` after the command. That exceeds every stamp that the partition knows, so the
+time of day orders only commands that were given without knowledge of each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from aisexec_ipc.layouts.amf import Entity
+
+STAMPS_MAX: Final = 256
+"""The most settings with a stamp of their own, including those that are back at their default."""
+
+
+class Setting(NamedTuple):
+    """The administrative state of an entity, or the maintenance mode of a node or the cluster."""
+
+    is_maintenance: bool
+    entity: Entity
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class Stamps:
+    """The stamps of all settings."""
+
+    floor: int = 0
+    """The stamp of every setting that is not in `recent`."""
+    recent: Mapping[Setting, int] = field(default_factory=dict)
+
+    def of(self, setting: Setting) -> int:
+        """Return the stamp of a setting."""
+        return self.recent.get(setting, self.floor)
+
+    def has_later_than(self, other: Stamps) -> bool:
+        """Return True if some setting has a later stamp here than in `other`."""
+        return self.floor > other.floor or any(time > other.of(one) for one, time in self.recent.items())
+
+    def join(self, other: Stamps) -> Stamps:
+        """Return the later stamp of each setting. Beyond STAMPS_MAX, the oldest ones raise the floor."""
+        times = {one: max(self.of(one), other.of(one)) for one in sorted({*self.recent, *other.recent})}
+        floor = max(self.floor, other.floor, *sorted(times.values())[:-STAMPS_MAX])
+        return Stamps(floor, {one: time for one, time in times.items() if time > floor})

@@ -1,0 +1,99 @@
+"""Derives this node's record from its configuration and its services. `leases.py` announces it."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from math import ceil
+
+from aisexec.services.lease import configured_lease
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.control import Control
+from aisexec.services.ledger.messages import (
+    LEVEL,
+    Policy,
+    Record,
+    Use,
+)
+from aisexec.services.ledger.term import (
+    cautious_voters,
+)
+from aisexec.services.ledger.voters import most_cautious, voters
+
+
+class OwnRecord(Control):
+    """The layer of `Ledger` that knows what this node wants to rely on, and may."""
+
+    def _wanted_record(self) -> Record:
+        unleased = self._two_node_uses | (Use.SERVICES if self._wants_unleased else Use.NONE)
+        lease_ms = ceil(1000 * configured_lease(self.context))
+        needed = voters(self.context).needed
+        record = Record(lease_ms, unleased, needed, LEVEL, policy=self._configured_policy())
+        record = record._replace(tie_digest=self._tie.digest)
+        return record._replace(stop_ms=self._stop_ms, reset_ms=self._reset_ms, stop_digest=self._stop_digest)
+
+    def _configured_policy(self) -> Policy:
+        config, takeovers = self.fencing.config, ~self._two_node_uses if self.is_two_node else Use.NONE
+        flags = {
+            Policy.FENCE: config.is_configured,
+            Policy.FENCE_REQUIRED: config.is_required,
+            Policy.LOCK_TAKEOVER: Use.LOCKS in takeovers,
+            Policy.SERVICE_TAKEOVER: Use.SERVICES in takeovers,
+        }
+        return Policy(sum(flag for flag, is_set in flags.items() if is_set))
+
+    def _on_settings_changed(self) -> None:
+        # Unlike a file that one node starts with, a reload is a decision that all running nodes share.
+        if Policy.FENCE_REQUIRED in self._leases.wanted.policy and not self.fencing.config.is_required:
+            self._fence_waived = self._leases.records.keys() - self._members
+        self._configure_unfencing()
+        self._leases.want(self._wanted_record())
+
+    def _are_enough_disks(self, disks: Set[int]) -> bool:
+        """Rule COVER: return True if no partition can have quorum without one of these members."""
+        context, term = self.context, self.memory.term
+        if term is not None and not term.absences and self.members <= disks:
+            return True
+        known = [voters(context), *(() if term is None else [term.voters])]
+        return cautious_voters(most_cautious(known), self._leases.records).covers(disks)
+
+    def want_unleased(self, wanted: bool) -> None:
+        """Ask to run services without a lease, or give that up once the guard enforces a lease again."""
+        if wanted != self._wants_unleased:
+            self._wants_unleased = wanted
+            self._leases.want(self._wanted_record())
+
+    def is_known_unleased(self, nodeid: int) -> bool:
+        """Return True if a member has been told, or is about to be, that its services need no lease."""
+        if nodeid not in self.members or not self.may_be_replaced(Use.SERVICES):
+            return True
+        return Use.SERVICES in self._leases.records.get(
+            nodeid, Record()
+        ).unleased and self._leases.is_confirmed(nodeid)
+
+    @property
+    def can_lift_leases(self) -> bool:
+        """True if the members' disks are enough to let a member run without a lease."""
+        return not self.has_provider or self._are_enough_disks(self.members)
+
+    def set_stop_time(self, seconds: float, digest: int) -> None:
+        """Announce how long this node's services may take to stop after its lease has expired."""
+        self._stop_ms = min(ceil(1000 * seconds), codec.MILLISECONDS_MAX)
+        self._stop_digest = digest
+        self._announce_times()
+        self.update()
+
+    def set_reset_time(self, seconds: float) -> None:
+        """Announce by when the watchdog resets this node if its services outlast its lease. 0 means never."""
+        self._reset_ms = ceil(1000 * seconds)
+        self._announce_times()
+
+    @property
+    def has_watchdog(self) -> bool:
+        """True if other nodes may count on this node's watchdog instead of a fence."""
+        return bool(self._reset_ms or self._leases.records.get(self.context.nodeid, Record()).reset_ms)
+
+    def _announce_times(self) -> None:
+        wanted = self._leases.wanted
+        times = self._stop_ms, self._stop_digest, self._reset_ms
+        if wanted.lease_ms and (wanted.stop_ms, wanted.stop_digest, wanted.reset_ms) != times:
+            self._leases.want(self._wanted_record())

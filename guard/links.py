@@ -1,0 +1,72 @@
+"""Follow the state of network devices through rtnetlink events, and report it to the executive."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable
+from contextlib import suppress
+
+from aisexec_guard.addresses import Addresses, subnet_device
+from aisexec_guard.loop import Loop
+from aisexec_guard.netlink import Assigned, Link, Netlink, open_events
+from aisexec_guard.protocol import Report, Unwatch, Watched, WatchLink
+
+EVENTS_AT_ONCE_MAX = 256
+"""The most events that are read before the guard turns to its other work."""
+
+
+class Links:
+    """The active WatchLink requests. It also lets `addresses` restore what a device has lost.
+
+    An event only says that it is time to read the state again, so lost events do no harm.
+    """
+
+    def __init__(self, loop: Loop, addresses: Addresses, send: Callable[[Report], object]) -> None:
+        self._addresses = addresses
+        self._send = send
+        self._netlink = Netlink()
+        self._watched: dict[int, tuple[WatchLink, str]] = {}
+        """Each request, with the problem that was last reported for it."""
+        self._events = open_events()
+        loop.watch(self._events.fileno(), self._on_events)
+
+    def add(self, request: WatchLink) -> None:
+        self._watched[request.number] = request, ""
+        with suppress(OSError):  # the next event tries again
+            self._report(request.number, self._netlink.links(), self._netlink.assigned())
+
+    def remove(self, request: Unwatch) -> None:
+        self._watched.pop(request.number, None)
+
+    def clear(self) -> None:
+        self._watched.clear()
+
+    def _on_events(self) -> None:
+        for _ in range(EVENTS_AT_ONCE_MAX):
+            try:
+                self._events.recv(1)  # the rest of the datagram is discarded
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    break
+        if self._watched or self._addresses.has_any:
+            with suppress(OSError):
+                links, assigned = self._netlink.links(), self._netlink.assigned()
+                self._addresses.restore(links, assigned)
+                for number in self._watched:
+                    self._report(number, links, assigned)
+
+    def _report(self, number: int, links: list[Link], assigned: list[Assigned]) -> None:
+        request, before = self._watched[number]
+        if (problem := link_problem(request, links, assigned)) != before:
+            self._watched[number] = request, problem
+            self._send(Watched(number, problem))
+
+
+def link_problem(request: WatchLink, links: list[Link], assigned: list[Assigned]) -> str:
+    """Return why the device of a request cannot carry traffic, or "" if it can."""
+    if request.device:
+        link = next((one for one in links if request.device in one.names), None)
+        return f"there is no network device {request.device}" if link is None else link.problem
+    index = subnet_device(request.address, assigned)
+    link = next((one for one in links if one.number == index), None)
+    return f"no network device is on the network of {request.address}" if link is None else link.problem
