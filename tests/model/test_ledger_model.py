@@ -1,4 +1,4 @@
-"""Checks model/ledger.pml with spin: the invariants hold, and each rule is needed for one of them."""
+"""Checks the models with spin: the invariants hold, and each rule is needed for one of them."""
 
 import re
 import shutil
@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 
 MODEL = Path(__file__).parents[2] / "model" / "ledger.pml"
+TABLES = MODEL.with_name("tables.pml")
+SPLIT = MODEL.with_name("split.pml")
+SUCCESSION = MODEL.with_name("succession.pml")
 
 pytestmark = [
     pytest.mark.skipif(not (shutil.which("spin") and shutil.which("gcc")), reason="needs spin and gcc"),
@@ -33,7 +36,9 @@ CORRECT = [
         for subject in ("HOLDER PRIVILEGE=UNLEASED", "DURABLE", "ADMIN")
     ),
     outside_ci("DEVICE HOLDER PRIVILEGE=LONG"),
+    outside_ci("DEVICE HOLDER LINGERING"),
     outside_ci("DEVICE HOLDER FENCING"),
+    outside_ci("DEVICE HOLDER SELF_FENCING FAULTS=2"),
     outside_ci("TWO_NODE HOLDER PRIVILEGE=UNLEASED"),
     outside_ci("TWO_NODE ADMIN"),
     outside_ci("THREE HOLDER FAULTS=1"),
@@ -43,18 +48,26 @@ CORRECT = [
 BROKEN = [
     outside_ci("WITHOUT=QUORUM DEVICE ADMIN"),
     outside_ci("WITHOUT=INFORMED THREE HOLDER FAULTS=0"),
-    outside_ci("WITHOUT=EXCLUSIVE DEVICE HOLDER"),
+    outside_ci("WITHOUT=EXCLUSIVE TWO_NODE HOLDER"),
     outside_ci("WITHOUT=OWN DEVICE HOLDER"),
     outside_ci("WITHOUT=LEASE DEVICE HOLDER PRIVILEGE=LONG"),
     outside_ci("WITHOUT=PROOF DEVICE HOLDER"),
     in_ci("WITHOUT=COVER DEVICE HOLDER PRIVILEGE=UNLEASED"),
     outside_ci("WITHOUT=RETRACT DEVICE HOLDER PRIVILEGE=LONG"),
     outside_ci("WITHOUT=NEW_DISK DEVICE HOLDER PRIVILEGE=UNLEASED"),
+    outside_ci("WITHOUT=UNCONFIRMED DEVICE HOLDER PRIVILEGE=LONG FAULTS=1"),
     outside_ci("WITHOUT=PERSIST DEVICE ADMIN"),
+    outside_ci("WITHOUT=WATCHDOG DEVICE HOLDER SELF_FENCING FAULTS=2"),
+    outside_ci("WITHOUT=TURNS DEVICE HOLDER LINGERING"),
+    outside_ci("WITHOUT=OVERLAP DEVICE HOLDER LINGERING"),
 ]
 
 
-def verify(options, directory):
+def rules_of(model):
+    return sorted(set(re.findall(r"RULE\(([A-Z_]+)\)", model.read_text())))
+
+
+def verify(options, directory, model=MODEL):
     """Build spin's verifier for these macros, run it, and return its report."""
 
     def run(*command):
@@ -62,8 +75,8 @@ def verify(options, directory):
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    run("spin", *(f"-D{option}" for option in options.split()), "-a", shutil.copy(MODEL, directory))
-    run("gcc", "-O0", "-w", "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DMEMLIM=4000", "-o", "pan", "pan.c")
+    run("spin", *(f"-D{option}" for option in options.split()), "-a", shutil.copy(model, directory))
+    run("gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DMEMLIM=4000", "-o", "pan", "pan.c")
     return run("./pan", "-E", "-w22", "-m3000000")
 
 
@@ -80,5 +93,41 @@ def test_removing_a_rule_breaks_an_invariant(options, tmp_path):
 
 
 def test_every_rule_has_a_counterexample():
-    rules = set(re.findall(r"RULE\(([A-Z_]+)\)", MODEL.read_text()))
-    assert rules == {re.match(r"WITHOUT=(\w+)", case.values[0])[1] for case in BROKEN}
+    assert set(rules_of(MODEL)) == {re.match(r"WITHOUT=(\w+)", case.values[0])[1] for case in BROKEN}
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        in_ci("RINGS=2 LONG=5"),
+        outside_ci("RINGS=2 LONG=5 SHARING"),
+        outside_ci("RINGS=3 LONG=5"),
+        outside_ci("RINGS=3 LONG=5 LOWERED"),
+    ],
+)
+def test_merges_and_reports_keep_one_holder(options, tmp_path):
+    report = verify(options, tmp_path, TABLES)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("rule", rules_of(TABLES))
+def test_removing_a_rule_for_tables_gives_two_holders(rule, tmp_path):
+    assert "assertion violated" in verify(f"RINGS=3 LONG=5 LOWERED WITHOUT={rule}", tmp_path, TABLES)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("options", ["", "PAIR", *(f"WITHOUT={rule}" for rule in rules_of(SPLIT))])
+def test_split_keeps_one_holder_only_with_all_its_rules(options, tmp_path):
+    report = verify(options, tmp_path, SPLIT)
+    assert ("assertion violated" if "WITHOUT" in options else "errors: 0") in report
+    assert "WITHOUT" in options or not re.search("Search not completed|depth too small", report)
+
+
+@pytest.mark.more
+def test_one_partition_acts_with_last_man_standing(tmp_path):
+    report = verify("RINGS=4 FAULTS=1", tmp_path, SUCCESSION)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+    assert "assertion violated" in verify("RINGS=3 FAULTS=0 WITHOUT=SUCCESSION", tmp_path, SUCCESSION)

@@ -178,8 +178,8 @@ LCK_CUT_OFF = (
 LCK_AT_THE_BREAK = (
     LCK
     + """
+1.9978 lck.lock 3 13 exclusive 10
 2 partition 1,2/3 9
-2.0008 lck.lock 3 13 exclusive 10
 2.1 lck.lock 1 11 exclusive 10
 4.5 lck.use 3 13
 4.7 lck.use 3 13
@@ -620,6 +620,8 @@ SHOWS: dict[str, Plan] = {
     "amf": parse(AMF_CUT_OFF),
     "amf-stopped-when-told": parse(AMF_GUARD_KILLED),
     "amf-fence-not-awaited": parse(AMF_FENCE_FAILS),
+    "amf-one-supply": parse(AMF_CUT_OFF.replace("seed 1", "seed 15")),
+    "amf-not-unfenced": parse(AMF_CUT_OFF.replace("seed 1", "seed 15")),
     "amf-lets-go": parse(AMF_PARTNER_DIES),
     "amf-standby-forgotten": parse(AMF_STANDBY_FAILS),
     "amf-failure-unheard": parse(AMF_STANDBY_FAILS),
@@ -637,6 +639,7 @@ SHOWS: dict[str, Plan] = {
     "lck-lease-from-now": parse(LCK_PAUSED),
     "lck-goodbye-at-once": parse(LCK_STOPPED),
     "lck-granted-after-goodbye": parse(LCK_WHILE_LEAVING),
+    "lck-stays-after-leave": parse(LCK_STOPPED),
     "lck-ghosts": parse(LCK_CANCELLED),
     "lck-own-numbers": parse(LCK_TWO_LOCKS),
     "lck-lets-go": parse(LCK_PARTNER_DIES),

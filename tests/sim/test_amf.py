@@ -80,7 +80,8 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     cluster.pass_time(1000)
     assert len([at for at in starts(cluster, begin) if at < begin + 2]) < 8
     assert len(starts(cluster, begin + 700)) <= 12
-    first, *places = cluster.why("web")
+    first, *places, verdict = cluster.why("web")
+    assert verdict.startswith("Health: failed. It is not running, and no node can run it")
     assert first == "web is not active on any node."
     assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; retry")
     assert all(re.search("retrying after 600 s, [0-9]+ (s|min) ago$", place) for place in places)

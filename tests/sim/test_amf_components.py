@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.icmap import u32
 from aisexec.services.amf.admin import commands, operations
-from aisexec.services.programs import Clean, Ended
+from aisexec.services.programs import Clean, Ended, Held
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
@@ -145,7 +145,7 @@ def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     assert any("has failed" in line for line in cluster.why("first"))
     assert cluster.order(Operation.REPAIRED, "alpha") == "OK"
     cluster.pass_time(0.5)
-    assert "one (first choice): standby (a is broken)" in cluster.why("first")
+    assert "one (first choice): standby" in cluster.why("first")
 
 
 def test_components_started_by_amf_register_get_roles_and_fail_over():
@@ -412,3 +412,15 @@ def test_component_made_standby_during_a_partition_is_quiesced_first(monkeypatch
     monkeypatch.setattr(commands, "validate_request", operations.validate)  # accept a move from a lost node
     result = run(parse(Path(__file__).with_name("found").joinpath("amf-102407.plan").read_text()))
     assert not result.failed, result.what
+
+
+def test_aware_process_of_an_earlier_daemon_proves_no_active_role():
+    """Under the claim OWN, its unit would otherwise take the service from the absent peer."""
+    cluster = Failover(RAID).start()
+    runner = next(iter(cluster.engine().local.runners.values()))
+    name = runner.unit.components[0].name
+    runner.on_guard_stopped_all()
+    runner.on_guard_resumed({name: Held(name, "", 0)})
+    runner.on_claim_delivered()
+    assert not runner.unit.claim.standby
+    assert runner.unit.is_unproven

@@ -237,7 +237,7 @@ def test_one_of_two_nodes_starting_alone_waits_until_its_peer_is_declared_gone()
     cluster.node("beta").start()
     cluster.pass_time(30)
     assert not cluster.running("web")
-    assert any("aisexec-amf gone alpha" in line for line in cluster.why("web", at="beta"))
+    assert any("aisctl node confirm-off alpha" in line for line in cluster.why("web", at="beta"))
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta", within=10.0)
     cluster.node("alpha").start()
@@ -250,7 +250,7 @@ def test_move_from_a_lost_node_is_refused_with_advice():
     cluster.partition([1], [2])
     cluster.pass_time(5)
     assert cluster.order(Operation.SI_SWAP, "web", at="beta") == (
-        "it may still run on the lost node alpha. If that is powered off, run: aisexec-amf gone alpha"
+        "it may still run on the lost node alpha. If that is powered off, run: aisctl node confirm-off alpha"
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u32
+from aisexec.services.programs import Held
 from aisexec.sim.cluster.history import Called, Notified
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
@@ -231,6 +232,8 @@ def test_restarted_replica_is_not_promoted_while_its_only_peer_is_unreachable():
     assert promoted(cluster) == [primary]
     cluster.node(primary).power_off()
     assert cluster.order(Operation.GONE, primary, at=other) == "OK"
+    assert not cluster.wait(lambda: promoted(cluster), 10), "the primary may have continued alone"
+    assert cluster.order(Operation.PROMOTE_WITH_DATA_LOSS, "db", other, at=other) == "OK"
     assert cluster.wait(lambda: promoted(cluster) == [other], 20)
 
 
@@ -242,3 +245,35 @@ def test_replicas_removed_by_a_reload_are_demoted_and_stopped():
     assert cluster.wait(lambda: not cluster.running("db", "pgsql"), 20)
     assert (promoted(cluster), cluster.running("db", "address")) == ([], [])
     assert cluster.running("web") == ["alpha"]
+
+
+def test_guard_knows_of_a_promotion_before_the_agent_runs(cluster, monkeypatch):
+    """A daemon that restarts during the promotion would otherwise report a standby."""
+    keys = []
+    for node in cluster.nodes.values():
+
+        def run(number, name, command, timeout, guard=node.guard, run=node.guard.run):
+            if command.argv[-1] == "promote":
+                keys.append(guard._kept[name].key)
+            run(number, name, command, timeout)
+
+        monkeypatch.setattr(node.guard, "run", run)
+    assert cluster.order(Operation.LOCK, promoted(cluster)[0]) == "OK"
+    assert cluster.wait(lambda: keys, 20)
+    assert keys[0].endswith("+")
+
+
+def test_primary_whose_configuration_has_changed_is_not_reported_as_a_standby(cluster):
+    first = promoted(cluster)[0]
+    runner = next(iter(cluster.engine(first).local.runners.values()))
+    name = runner.unit.replica.name
+    runner.on_guard_stopped_all()
+    runner.on_guard_resumed({name: Held(name, "another key+", 0)})
+    assert runner.unit.outdated == {name}
+    assert not runner.unit.claim.standby
+
+
+def test_demoted_replica_that_still_has_its_address_is_not_reported_as_a_standby(cluster):
+    unit = next(iter(cluster.engine(promoted(cluster)[0]).local.runners.values())).unit
+    unit.agent.promoted = ""
+    assert (unit.claim.standby, unit.claim.complete) == (False, False)

@@ -182,7 +182,7 @@ def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lo
     assert cluster.order(Operation.MAINTENANCE_OFF, where, at="beta") == "OK"
     cluster.pass_time(20)
     assert cluster.running("web") == ["alpha"]
-    hint = "Waiting for alpha to rejoin; if it is powered off, run: aisexec-amf gone alpha."
+    hint = "Waiting for alpha to rejoin; if it is powered off, run: aisctl node confirm-off alpha."
     assert hint in cluster.why("web", "beta")
     if returns:
         cluster.node("alpha").start()

@@ -303,3 +303,79 @@ def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
         cluster.pass_time(0.5)
     assert len(asked) > STEPS_AT_ONCE_MAX
     assert cluster.wait(lambda: len(cluster.running("db", "exporter")) == 1, 10.0)
+
+
+CHAIN = """
+service base {
+    copies = all
+    run = /bin/first
+    run = /bin/second
+    run = /bin/third
+}
+service files {
+    copies = all
+    with = base
+    after = base
+    mount = /dev/shared /srv gfs2
+}
+service app {
+    copies = all
+    with = files
+    after = files
+    run = x
+}
+"""
+CHAIN_STEPS = ["first of base", "second of base", "third of base", "mount of files", "program of app"]
+
+
+def chain():
+    cluster = Failover(CHAIN).start()
+    assert cluster.runs("app", "alpha", "beta", "gamma")
+    cluster.pass_time(0.5)
+    return cluster
+
+
+def steps_on_beta(log):
+    return [f"{name[4:]} of {service}" for name, service in log.with_services() if name.startswith("beta")]
+
+
+@pytest.mark.parametrize("how", ["standby", "reboot"])
+def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they_run(how):
+    """The other nodes run all three services, so the scheduler assigns them at the same time."""
+    cluster = chain()
+    if how == "standby":
+        assert cluster.order(Operation.LOCK, "beta") == "OK"
+    else:
+        cluster.node("beta").leave()
+    assert cluster.runs("app", "alpha", "gamma")
+    cluster.pass_time(2)
+    log, table = EventLog(cluster), cluster.engine().table
+    known = len(table.history)
+    if how == "standby":
+        assert cluster.order(Operation.UNLOCK, "beta") == "OK"
+    else:
+        cluster.node("beta").start()
+    assert cluster.runs("app", "alpha", "beta", "gamma")
+    cluster.pass_time(0.5)
+    assert steps_on_beta(log) == [f"+{step}" for step in CHAIN_STEPS]
+    active = [one.number for one in cluster.engine().table.history[known:] if one.text.startswith("active")]
+    assert [table.cluster.instances[number].label for number in active] == ["base", "files", "app"]
+
+
+def test_restart_of_a_copy_stops_indirect_dependents_first():
+    cluster = chain()
+    log = EventLog(cluster)
+    assert cluster.order(Operation.RESTART, "base") == "OK"
+    cluster.pass_time(3)
+    stops, starts = [f"-{step}" for step in reversed(CHAIN_STEPS)], [f"+{step}" for step in CHAIN_STEPS]
+    assert steps_on_beta(log) == stops + starts
+
+
+def test_copy_that_waits_for_a_local_dependency_starts_when_that_has_failed_but_runs_elsewhere():
+    services = "service db {\ncopies = all\nrun = x\n}\nservice app {\ncopies = all\nafter = db\nrun = y\n}"
+    cluster = Failover(services).start()
+    assert cluster.runs("app", "alpha", "beta", "gamma")
+    cluster.node("beta").guard.inject("fail", "db", 1000)
+    cluster.node("beta").guard.kill("db")
+    assert cluster.wait(lambda: cluster.engine().table.units[1].fault, 60)
+    assert cluster.runs("app", "alpha", "beta", "gamma", within=0.5)

@@ -61,3 +61,62 @@ def test_stuck_stray_does_not_let_one_of_two_nodes_start_the_rest_of_the_service
     assert cluster.running("db", "address") == []
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.wait(lambda: cluster.running("db", "address") == ["beta"], 20.0)
+
+
+def test_search_ends_although_the_guard_dies_during_a_probe(monkeypatch):
+    cluster = Failover("service db {\n    agent = ocf:sim:Database\n}\n", 1)
+    guard, lost = cluster.node("alpha").guard, []
+    run = guard.run
+
+    def lose_first_probe(number, component, command, timeout):
+        if component.startswith("copies=") and not lost:
+            lost.append(number)
+            guard.later(0.01, guard.kill_guard)
+        else:
+            run(number, component, command, timeout)
+
+    monkeypatch.setattr(guard, "run", lose_first_probe)
+    cluster.start()
+    assert cluster.wait(lambda: guard.runs("safComp=Database,safSu=alpha,safSg=db,safApp=db"), 60)
+    assert lost
+
+
+def test_stuck_stray_is_remembered_across_a_daemon_restart():
+    cluster = Failover(DB + "service web {\n copies = all\n run = /bin/web\n}\n").start()
+    assert cluster.order(Operation.LOCK, "db") == "OK"
+    cluster.node("beta").leave()
+    cluster.pass_time(3)
+    beta = cluster.node("beta").guard
+    beta.by_systemd["db.service"] = False
+    cluster.node("beta").start()
+    assert cluster.runs("web", "alpha", "beta", "gamma")
+    beta.restart("upgrade")
+    cluster.pass_time(10)
+    assert cluster.order(Operation.UNLOCK, "db") == "OK"
+    assert not cluster.wait(lambda: "alpha" in cluster.running("db", "unit"), 10)
+    beta.by_systemd["db.service"] = True
+    assert cluster.wait(lambda: cluster.running("db", "unit"), 20)
+
+
+def test_guard_learns_how_to_stop_a_running_resource_before_its_preparation(monkeypatch):
+    """Otherwise the stop after a failed `prepare` would succeed without stopping anything."""
+    cluster = Failover("service db {\n agent = ocf:sim:Database\n prepare = /bin/prepare\n}\n").start()
+    assert cluster.wait(lambda: cluster.running("db", "Database"), 10)
+    guard, commands = cluster.node("beta").guard, []
+    monkeypatch.setattr(guard, "run", lambda *ask, run=guard.run: (commands.append(ask[2]), run(*ask)))
+    monkeypatch.setattr(guard, "runs", lambda component: True)
+    assert cluster.order(Operation.LOCK, "alpha") == "OK"
+    assert cluster.wait(lambda: any("/bin/prepare" in " ".join(one.argv) for one in commands), 10)
+    before = next(place for place, one in enumerate(commands) if "/bin/prepare" in " ".join(one.argv))
+    assert commands[before - 1].ending[-1] == "stop"
+
+
+def test_unit_with_a_stuck_stray_does_not_fail_over_when_an_earlier_step_fails():
+    cluster = Failover(DB.replace("unit =", "run = /bin/first\n    prepare = /bin/prepare\n    unit ="))
+    alpha, beta = cluster.node("alpha").guard, cluster.node("beta").guard
+    beta.by_systemd["db.service"] = False
+    beta.inject("ill", "db", 1000)
+    cluster.start()
+    assert not cluster.wait(lambda: alpha.any, 30)
+    beta.by_systemd["db.service"] = True
+    assert cluster.wait(lambda: alpha.any, 30)

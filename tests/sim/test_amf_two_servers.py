@@ -11,6 +11,7 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Notified, Regular
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.amf.cluster import MEMBERS
 from aisexec.sim.services.amf.snapshot import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
@@ -356,3 +357,25 @@ def test_duplicate_service_stops_after_a_merge_although_another_depends_on_it():
     assert cluster.runs("db", "alpha", "beta")
     heal(cluster)
     assert cluster.wait(lambda: len(cluster.running("db")) == 1, 20.0)
+
+
+REGISTRATIONS_CROSS_A_SPLIT = """seed 1
+nodes 1 2
+quorum provider=1 two_node=1
+heal 20
+0 start 1
+0 start 2
+4 use 1 11 amf
+4 use 2 12 amf
+8 cut 1 2 0.1
+8.001 amf.register 1 11
+8.05 amf.register 2 12
+8.1 cut 2 1 11.9
+8.4 cut 1 2 11.6
+"""
+
+
+def test_nodes_that_each_deliver_only_their_own_report_in_a_split_do_not_both_become_active():
+    history = run(parse(REGISTRATIONS_CROSS_A_SPLIT)).history
+    roles = [one for one in history.records if isinstance(one, Notified) and one.event == "role"]
+    assert len([one for one in roles if one.content[0] == "active" and one.content[1].endswith(MEMBERS)]) == 1

@@ -13,10 +13,12 @@ from aisexec.sim.checkers import (
     configuration_agreement,
     delivered_once,
     fairness,
+    false_exclusion,
     group_agreement,
     group_delivery,
     group_views,
     liveness,
+    minority_first,
     one_moment,
     pacing,
     quorum,
@@ -33,6 +35,7 @@ from aisexec.sim.cluster.history import (
     Delivered,
     Ended,
     History,
+    NetworkFault,
     Notified,
     ProgramDelivered,
     ProgramEnded,
@@ -176,6 +179,17 @@ def settled_late(history: History) -> None:
     history.settled_at = 21.0
 
 
+def dropped_while_running(history: History) -> None:
+    """Turn the crash of node 3 into an exclusion by early consensus."""
+    history.early_consensus = True
+    history.records.remove(Ended(4.0, C, "crash"))
+    history.records[:] = [r._replace(token=0.5) if isinstance(r, Started) else r for r in history.records]
+
+
+def cut_off(history: History) -> None:
+    history.network_faults.append(NetworkFault(4.0, 9.0, {1: 0, 2: 0, 3: 1}))
+
+
 FIRST = Delivered(6.1, A, 2, 3)
 LAST = Transitional(5.0, B, PAIR, (1, 2))
 PAIRED = Regular(5.0, B, PAIR, (1, 2), (), ())
@@ -254,6 +268,8 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
     ("beyond a limit", boundedness.check, before(FIRST, FULL)),
     ("not empty at rest", boundedness.check, instead(Sizes(9.0, B, SIZES), NOT_EMPTY)),
     ("growth", boundedness.check, instead(Sizes(9.0, B, SIZES), GROWN)),
+    ("dropped without a fault", false_exclusion.check, dropped_while_running),
+    ("the minority keeps its ring", minority_first.check, both(dropped_while_running, cut_off)),
 ]  # fmt: skip
 
 

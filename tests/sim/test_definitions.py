@@ -8,6 +8,7 @@ import pytest
 
 from aisexec.icmap import u8, u32
 from aisexec.services.amf.model import NOTHING
+from aisexec.services.amf.runner.local_units import LocalUnits
 from aisexec.services.definitions.engine import STATE_FILE, Definitions
 from aisexec.services.definitions.warning import WARNING_KEY
 from aisexec.services.reload import NOT_IN_USE, RELOAD_ERROR, Reload
@@ -213,7 +214,10 @@ def test_new_file_takes_effect_when_the_last_node_has_restarted_with_it(order, a
 
 def test_planted_fault_of_using_the_own_file_at_once_is_caught(monkeypatch):
     monkeypatch.setattr(Definitions, "_restore", lambda self: "")
-    assert "one active" in run(parse(RENAME_BY_RESTART)).what
+    plan = parse(RENAME_BY_RESTART.replace("upgrade", "kill"))
+    assert not run(plan).failed, "rule CLEAR still waits for the old name to stop"
+    monkeypatch.setattr(LocalUnits, "runs_only", lambda self, is_named=None: True)
+    assert "one active" in run(plan).what
 
 
 def test_node_that_starts_with_another_file_follows_the_cluster_warns_and_takes_over():

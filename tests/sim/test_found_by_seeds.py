@@ -5,6 +5,7 @@ import pytest
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.mutations import MUTATIONS
+from tests.conftest import variant
 
 SEEDS = 1000
 """Each mutation must be detected within this many seeds. The last known detecting seed is tried first."""
@@ -21,14 +22,15 @@ FOUND = [
     ("lck-orphans-untold", "lck", 10),
     ("lck-nobody-stops", "lck", 334),
     ("amf-stopped-when-told", "amf", 2),
-    ("amf-standby-forgotten", "amf", 16),
     ("amf-told-again", "amf", 2),
-    ("amf-waits-for-the-dead", "amf", 6),
-    ("amf-new-name-at-once", "amf", 262),
-    ("amf-same-file-same-table", "amf", 180),
+    ("amf-waits-for-the-dead", "amf", 138),
     ("msg-overtakes-itself", "reunions", 116),
     ("newcomer-knows-nothing", "msg", 6),
     ("begins-at-zero", "crashes", 2),
+    # Few seeds detect these, so a search takes minutes. test_mutations.py runs their small plans.
+    variant("amf-standby-forgotten", "amf", 16),
+    variant("amf-new-name-at-once", "amf", 262),
+    variant("amf-same-file-same-table", "amf", 180),
 ]
 
 

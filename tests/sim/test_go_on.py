@@ -1,4 +1,4 @@
-"""`aisexec-state go-on`: an operator gives up a node that durable state is waiting for."""
+"""`aisctl state go-on`: an operator gives up a node that durable state is waiting for."""
 
 import pytest
 
@@ -67,7 +67,7 @@ def names(executive):
 
 @pytest.mark.parametrize(("at", "left"), [(45.0, [b"two", b"a"]), (55.0, [])])
 def test_retention_is_paused_while_durable_state_is_unavailable(at, left):
-    plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n2 msg.send 2 11 two 1 20 0\n"
+    plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n"
     plan += "2 use 2 12 ckpt\n2 ckpt.open 2 12 one 10\n2 ckpt.create 2 12 a 20 end\n4 crash 2\n"
     assert simulate(plan, [40], names, at) == [left]
 

@@ -6,14 +6,15 @@ from pathlib import Path
 import pytest
 
 from aisexec.icmap import text, u8
-from aisexec.services.ledger.engine import LEVEL_KEY, WAITING_KEY, Claim, Ledger
+from aisexec.services.ledger.control import LEVEL_KEY, WAITING_KEY
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.messages import Claim, Use
 from aisexec.services.ledger.term import Knowledge
 from aisexec.services.votequorum.config import TWO_NODE_KEY
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Answered, Notified
-from aisexec.sim.cluster.run import run
+from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
@@ -175,3 +176,13 @@ def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault
         one for one in records if isinstance(one, Notified) and one.event == "runs" and 10 < one.at < 60
     ]
     assert bool(starts) == takes_over
+
+
+@pytest.mark.parametrize(("more", "claim"), [("", Claim.NOTHING), ("12 start 4\n", Claim.EVERYTHING)])
+def test_wait_for_proof_after_a_new_disk_ends_when_an_intact_disk_joins(more, claim):
+    plan = "seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nheal 25\n"
+    plan += "".join(f"0 start {nodeid}\n" for nodeid in range(1, 6))
+    plan += "5 unplug 1\n5 unplug 2\n5 lose 3\n5 unplug 4\n5 unplug 5\n6 start 1\n6 start 2\n6 start 3\n"
+    simulation = Simulation(parse(plan + more), trace=False)
+    assert not simulation.run().what
+    assert simulation.network.nodes[1].executive.services[Ledger.id].claim(Use.LOCKS) is claim

@@ -126,11 +126,12 @@ CASES = {
         "db does not recover\n  when db dies, and takes 20 s to start",
         "start = 60s",
     ),
-    "a stop that takes longer than the lease leaves": (
+    "a stop that takes longer than its timeout": (
         cluster(
             "alpha beta gamma",
             DB.replace(
-                "    run", "    agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv\n    run"
+                "    run",
+                "    agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv\n    stop = 2s\n    run",
             ),
         ),
         ("db takes 20 s to stop + alpha is disconnected", "alpha is disconnected"),
@@ -196,7 +197,7 @@ def test_sound_cluster_has_no_single_point_of_failure():
         everything,
         re.M,
     )
-    assert re.search(r"^db +3\.\d s +6\.\d s, when alpha dies +when alpha and beta die$", text, re.M)
+    assert re.search(r"^db +3\.\d s +at least 6\.\d s, when alpha dies\s+when alpha and beta die", text, re.M)
 
 
 def test_results_are_available_as_json():
@@ -258,6 +259,16 @@ def test_takes_option_sets_the_start_time():
     assert 12 <= results.times[0].worst < 13
 
 
+@pytest.mark.parametrize(("levels", "recovers"), [("board", False), ("board, pdu + disk", True)])
+def test_power_loss_needs_a_fence_level_without_the_management_board(levels, recovers):
+    agents = {"board": "fence_ipmilan", "pdu": "fence_apc", "disk": "fence_scsi"}
+    devices = "".join(f"fence_device {{\nname: {name}\nagent: {one}\n}}\n" for name, one in agents.items())
+    files = cluster("alpha beta", rest=f"amf {{\nfence_levels: {levels}\n{devices}}}\n", quorum="two_node: 1")
+    run = Run(Setting(files), Scenario((Failure("power", (1,)),)))
+    (effect,) = run.outcome().effects
+    assert (effect.before, effect.after) == ((1,), (2,) if recovers else ())
+
+
 def test_every_failure_can_be_simulated_and_traced():
     files = cluster(
         "alpha beta", rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n", quorum="two_node: 1"
@@ -302,7 +313,7 @@ FORMS = {
     "run": DB,
     "run with a stop command": DB.replace("}", "    stop = /usr/bin/db-stop\n}"),
     "unit": "service db {\n    unit = db.service\n    every = 2s\n}\n",
-    "agent": "service db {\n    agent = ocf:heartbeat:db dir=/srv\n    every = 2s\n}\n",
+    "agent": "service db {\n    agent = ocf:heartbeat:db dir=/srv\n    every = 2s\n    stop = 2s\n}\n",
     "of the specification": """\
 safAmfCluster = demo {
     safApp = shop {
@@ -333,7 +344,8 @@ def test_every_kind_of_service_recovers(form):
         assert (effect.before, effect.dead, effect.twice) == ((1,), False, 0)
         assert effect.after == ((1,) if failure.kind == "crash" else (2,))
         downtime[failure.kind] = effect.downtime
-    assert 5.5 < downtime["node"] < 7
+    stop_timeout = 2 if form == "agent" else 0  # without fencing, a takeover waits for it
+    assert 5.5 < downtime["node"] - stop_timeout < 7
     assert 1 <= downtime["crash"] < 4
     assert 0 < downtime["move"] < 2.5
 

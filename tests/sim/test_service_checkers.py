@@ -11,6 +11,7 @@ from aisexec.icmap import text
 from aisexec.services.amf.messages import EntryKind, SnapshotEntry
 from aisexec.sim.checkers import answers, left_behind, newcomers, one_moment, references
 from aisexec.sim.checkers.registry import ALL, Checker
+from aisexec.sim.cluster import notifier
 from aisexec.sim.cluster.history import (
     Answered,
     Called,
@@ -46,6 +47,7 @@ from aisexec.sim.services.msg.keys import PARTITION
 from aisexec.sim.services.msg.snapshot import QueueSnapshot, QueuesSnapshot
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
@@ -492,6 +494,21 @@ def locked_with_quorum(history: History) -> None:
     history.records += sent(6.0, A, 1)
 
 
+def runs(at: float, service: str) -> Notified:
+    """Return the record of a service's program starting on node 1."""
+    return Notified(at, A, 0, "runs", (f"safComp=program,safSu=node1,safSg={service},safApp={service}",))
+
+
+def left_on_an_unfit_node(history: History) -> None:
+    """Let a service stay on node 1 after its link has failed, although nothing keeps it from moving."""
+    free = known()._replace(follows_fitness=True)
+    for place, record in enumerate(history.records):
+        if isinstance(record, Snapshot) and (record.service, record.moment) == ("amf", "rest"):
+            history.records[place] = record._replace(content=free)
+    history.records += [runs(6.0, "two"), Notified(6.1, A, 0, "unfit", ("two",))]
+
+
+ALERT = Notified(6.0, A, 0, notifier.BEGINS, ("alert=page", "1", "node_lost", "", "node3", "It is lost."))
 RESTARTS = adding(Started(4.0, (3, 0), 0, 1.0), Ended(4.57, (3, 0), "crash"))
 OTHER_TAKER = Answered(4.41, B, 81, 3, OK, ())
 NOT_WHOLE = ServiceSnapshot(
@@ -509,6 +526,25 @@ TWICE = ServiceSnapshot(
     {},
     0,
 )
+
+def worker(incarnation: Incarnation, event: str, *content: Any) -> Corruption:
+    """Add a client that opens a work queue, asks for a job and then records one event."""
+
+    def add(history: History) -> None:
+        records = [Connected(4.0, incarnation, 111, "msg")]
+        records += call(4.0, incarnation, 111, 1, "msg.work", "chores", 30)
+        records += call(4.1, incarnation, 111, 2, "msg.want")
+        records.append(Notified(4.2, incarnation, 111, event, content))
+        place = next(at for at, one in enumerate(history.records) if one.at > 4.2)
+        history.records[place:place] = records
+
+    return add
+
+
+def two_workers(history: History) -> None:
+    for incarnation in (A, B):
+        worker(incarnation, "job", 1, 7, (1, 100), 1)(history)
+
 
 BAD: list[tuple[str, Checker, Corruption]] = [
     ("no answer", answers.check, instead(WRITTEN)),
@@ -570,6 +606,13 @@ BAD: list[tuple[str, Checker, Corruption]] = [
      left("amf", known(active=0)._replace(suspended=frozenset({"two"})))),
     ("nobody is active, and all nodes claim to wait", amf.repaired.check,
      left("amf", known(active=0)._replace(may_assign=False))),
+    ("a lock that no operator has set", amf.commands.check,
+     left("amf", known()._replace(settings=frozenset({("locked", "node2")})))),
+    ("a node claims that it may not grant", lck.progress.check,
+     left("lck", LocksSnapshot({}, {}, grants=False))),
+    ("all nodes claim to have other definitions", amf.repaired.check,
+     together(*(holding(Snapshot(8.0, one, "amf", "rest", PAIR, known()), known()._replace(digest=0))
+                for one in (A, B)))),
     ("a command is undone", amf.commands.check, locked_with_quorum),
     ("a job twice", lck.jobs_once.check,
      instead(USED, Notified(4.6, A, 90, "job", (1,)), Notified(4.6, B, 91, "job", (1,)))),
@@ -589,6 +632,16 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("no node was fenced", amf.fenced.check, cut_off),
     ("two are active", amf.roles.check, instead(HAS_STOPPED)),
     ("two are promoted", amf.promoted.check, instead(DEMOTED)),
+    ("two actions at once", amf.one_action.check,
+     instead(DEMOTED, DEMOTED, *[DEMOTED._replace(event="acted")] * 2)),
+    ("promoted after it was off", amf.current.check,
+     instead(PROMOTED, Notified(4.9, B, 0, "off", ()), Regular(4.95, A, LONE[A], (1,), (2,), ()), PROMOTED)),
+    ("runs without unfencing", amf.unfenced.check, setting(amf_fence_levels="disk")),
+    ("stays on an unfit node", amf.fittest.check, left_on_an_unfit_node),
+    ("an alert is sent twice", amf.alerted.check, adding(ALERT, ALERT._replace(event=notifier.ENDS), ALERT)),
+    ("healthy, but runs nowhere", amf.truthful.check,
+     left("amf", known()._replace(quorate=True, health=(ServiceHealth("two", Health.HEALTHY),)))),
+    ("not kept apart", amf.placed.check, adding(runs(6.0, "left"), runs(6.1, "right"))),
     ("not the best", amf.promoted.check, instead(SCORES[A], SCORES[A]._replace(about=(1, "")))),
     ("stops without having begun", amf.roles.check,
      instead(TOLD_NEXT, TOLD_NEXT._replace(content=("quiesced", TOLD_NEXT.content[1])))),
@@ -600,6 +653,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("a message without quorum", msg.waiting.check, queues_without_quorum),
     ("a lost message", msg.once.check, instead(GOT, GOT._replace(error=CsError.TIMEOUT, result=()))),
     ("the later one first", msg.order.check, later_first),
+    ("a job that is gone", msg.jobs_kept.check, worker(A, "queued", 7)),
+    ("a job with two workers", msg.one_worker.check, two_workers),
     ("another's answer", msg.answers.check, instead(REPLIED, REPLIED._replace(result=(3, 2, 0)))),
     ("a queue", left_behind.check, left("msg", queues())),
     ("no queue yet", newcomers.check, unknown_to_a_newcomer),

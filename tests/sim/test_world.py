@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.msg.engine import Msg
 from aisexec.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
 from aisexec.sim.cluster.run import Simulation, run
@@ -46,7 +47,7 @@ def test_seeds_draw_every_kind_of_cluster_and_event() -> None:
         "lck.job",
     }
     used = {name for plan in plans for name, value in vars(plan.votes).items() if value}
-    assert used == {"provider", "two_node", "wait_for_all", "device", "tie_breaker"}
+    assert used == {"provider", "two_node", "wait_for_all", "device", "qnetd", "tie_breaker"}
     for plan in plans:
         assert parse(plan.text()) == plan
         assert len({step.arguments for step in plan.steps if step.verb == "lose"}) <= 1
@@ -110,3 +111,22 @@ def test_job_that_runs_nowhere_is_a_violation() -> None:
 def test_invalid_step_is_refused(step: str) -> None:
     with pytest.raises(PlanError):
         Simulation(parse(text(2, f"0 {step}")), trace=False)
+
+
+def test_record_that_changes_without_quorum_is_announced_when_the_ring_regains_it() -> None:
+    plan = text(3, "3 unplug 3\n8 unvoted 1 8\n8 unvoted 2 8\n", quorum="device=1", heal=24)
+    simulation = Simulation(parse(plan), trace=False)
+    nodes, seen = simulation.network.nodes, []
+
+    def announce(seconds: float) -> None:
+        nodes[2].executive.services[Ledger.id].set_reset_time(seconds)
+        nodes[2].carry_out()
+
+    def look() -> None:
+        ledger = nodes[1].executive.services[Ledger.id]
+        seen.append((ledger.term is not None, ledger._leases.records[2].reset_ms))
+
+    for at, action in ((2, lambda: announce(12)), (13, lambda: announce(0)), (14, look), (23, look)):
+        simulation.network.at(at, action)
+    simulation.run()
+    assert seen == [(False, 12000), (True, 0)]

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from aisexec.sim.checkers.index import index
+from aisexec.sim.checkers.index import Ring, index
 from aisexec.sim.cluster.history import (
     Answered,
     Called,
@@ -101,15 +101,21 @@ def snapshots_of(history: History, service: str, *moments: str) -> list[Snapshot
     ]
 
 
+def ring_of(history: History, record: Snapshot) -> Ring:
+    """Return the ring of a snapshot. Its id alone is ambiguous, because a power cut can cause its reuse."""
+    rings = (tenure.ring for tenure in index(history).tenures[record.incarnation] if tenure.ring is not None)
+    return next((ring for ring in rings if ring.id == record.ring), Ring(record.ring, 0))
+
+
 def snapshots_since(history: History, service: str) -> Iterator[tuple[Snapshot, float]]:
     """Yield each post-sync and final snapshot, with the time from which other nodes may be ahead of it.
 
     The first member of a ring may be synchronised, and serving clients, before the last one is.
     """
-    first: dict[object, float] = {}
+    first: dict[Ring, float] = {}
     for record in snapshots_of(history, service, "in step", "end"):
         synchronised = record.moment == "in step"
-        yield record, first.setdefault(record.ring, record.at) if synchronised else record.at
+        yield record, first.setdefault(ring_of(history, record), record.at) if synchronised else record.at
 
 
 def _read(history: History) -> dict[tuple[Incarnation, int], ClientHistory]:

@@ -17,7 +17,7 @@ def check(history: History) -> None:
     if history.corrupted or history.settled_at is None:
         return
     for service in SERVICES.values():
-        if service.waits_in_the_end(history):
+        if service.waits_in_the_end(history) or service.keeps_for_absent_node(history):
             continue
         records = snapshots_of(history, service.name, "rest")
         clock = min((getattr(record.content, "clock", 0) for record in records), default=0)

@@ -7,10 +7,19 @@ disks. What a service believes about absent nodes is not an input.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from math import inf
+from typing import Final
 
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.index import Tenure, index
-from aisexec.sim.cluster.history import History
+from aisexec.sim.cluster.history import History, Reconfigured
+from aisexec.sim.cluster.machine import host_name
+
+TERM_TIME: Final = 1.0
+"""Seconds that a synchronised ring with quorum gets to begin a term and to act on it."""
+
+FENCING_TIME: Final = 15.0
+"""Seconds that are allowed for fencing a node, including the delay in a fence race."""
 
 
 def weights(history: History) -> Mapping[int, int]:
@@ -78,13 +87,70 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
     if set(members) >= weights(history).keys():
         return True
     if history.requires_fence:
-        return not history.fences_broken
+        return not (history.fences_broken or lacks_required_fence(history, members))
     if history.votes is not None and history.votes.two_node:
         return False
-    calls = (call for program in programs(history, "amf") for call in program.calls.values())
-    if any(call.request == "amf.order" and call.about[0] == "maintenance_on" for call in calls):
+    if _has_had_maintenance(history):
         return False
-    return not history.disks_lost.intersection(members) or is_majority(history, _intact(history, members))
+    empty = history.disks_lost.intersection(members) | _latecomers(history, members)
+    return not empty or is_majority(history, _intact(history, members) - empty)
+
+
+def lacks_required_fence(history: History, members: Collection[int]) -> bool:
+    """Return True if fencing is required, and an absent node may be in maintenance and so is not fenced."""
+    return history.requires_fence and _has_had_maintenance(history, weights(history).keys() - members)
+
+
+def _latecomers(history: History, members: Collection[int]) -> set[int]:
+    """Return the members that had had no time to store a term when an absent node had quorum without them,
+    and have never met that node. Their disks look like replaced ones, which may have had its record.
+    """
+    indexed = index(history)
+    stored_at: dict[int, float] = {}
+    quorate_at: dict[int, float] = {}
+    met: set[tuple[int, int]] = set()
+    for one in (tenure for own in indexed.tenures.values() for tenure in own if tenure.synchronised_at):
+        nodeid, stored = one.incarnation[0], (one.synchronised_at or 0.0) + TERM_TIME
+        met.update((nodeid, other) for other in one.members)
+        if may_have_quorum(history, one):
+            quorate_at[nodeid] = min(one.at, quorate_at.get(nodeid, inf))
+            if stored <= min(one.left_at, indexed.until(one.incarnation)):
+                stored_at[nodeid] = min(one.at, stored_at.get(nodeid, inf))
+    return {
+        member
+        for member in members
+        for absent in quorate_at.keys() - members
+        if quorate_at[absent] < stored_at.get(member, inf) and (member, absent) not in met
+    }
+
+
+def _has_had_maintenance(history: History, nodes: Collection[int] | None = None) -> bool:
+    """Return True if an operator has asked for maintenance of one of the nodes, by default of any."""
+    calls = (call for program in programs(history, "amf") for call in program.calls.values())
+    asked = {one.about[1] for one in calls if one.request == "amf.order" and one.about[0] == "maintenance_on"}
+    if nodes is None:
+        return bool(asked)
+    return any(asked & {"cluster", f"node{nodeid}", host_name(nodeid)} for nodeid in nodes)
+
+
+def takeover_wait(history: History) -> float:
+    """Return the seconds for which a new ring that may take over can have to wait for absent nodes."""
+    return history.takeover_time + TERM_TIME + FENCING_TIME * history.requires_fence
+
+
+def must_have_taken_over(history: History, at: float) -> bool:
+    """Return True if the last ring must serve, and has nothing left to wait for at the time `at`."""
+    tenures = _final_tenures(history)
+    if not tenures or not must_serve(history):
+        return False
+    formed = max(inf if one.synchronised_at is None else one.synchronised_at for one in tenures)
+    if set(history.alive) >= weights(history).keys():
+        return formed + TERM_TIME <= at
+    if history.votes is not None and history.votes.device and not is_majority(history, history.alive):
+        return False  # the device's vote may have come late
+    if _has_had_maintenance(history) or any(isinstance(one, Reconfigured) for one in history.records):
+        return False  # an absent node may not be fenced, or may have a longer lease than the plan's
+    return formed + takeover_wait(history) <= at
 
 
 def must_serve(history: History) -> bool:
@@ -98,10 +164,26 @@ def must_have_durable_state(history: History) -> bool:
         return False
     if set(history.alive) >= weights(history).keys() and not history.disks_lost:
         return True
-    return must_serve(history) and _covers(history, _intact(history, history.alive))
+    intact = _intact(history, history.alive)
+    # Nodes that cover can commit a view, and changes in it, before any other disk has recorded that view.
+    others = weights(history).keys() - history.corosync - intact
+    is_newest = covers(history, intact) and not covers(history, others)
+    return must_serve(history) and is_newest and _have_all_met(history)
 
 
-def _covers(history: History, nodes: Collection[int]) -> bool:
+def _have_all_met(history: History) -> bool:
+    """Return True if all nodes have synchronised in one ring.
+
+    Until then no node has durable state, and an absent one may have the only copy, such as a restored backup.
+    """
+    return any(
+        tenure.synchronised_at is not None and set(tenure.members) >= weights(history).keys()
+        for tenures in index(history).tenures.values()
+        for tenure in tenures
+    )
+
+
+def covers(history: History, nodes: Collection[int]) -> bool:
     """Return True if all other voters together cannot have had quorum."""
     votes, all_votes = history.votes, weights(history)
     if votes is not None and (votes.two_node or votes.tie_breaker):

@@ -11,6 +11,9 @@ RESOURCES: Final = "/resource.d/"
 
 INTERVAL: Final = "OCF_RESKEY_CRM_meta_interval"
 
+ACTED: Final = "acted"
+"""The event that is recorded when an agent finishes an action."""
+
 RUNS, FAILED, DOES_NOT_RUN, PROMOTED = 0, 1, 7, 8
 
 METADATA: Final = """
@@ -57,6 +60,7 @@ class SimulatedAgents:
     def act(self, component: str, command: Command) -> tuple[int, str]:
         """Perform an agent's action, and return its exit status and output."""
         action, runs = command.argv[-1], self._guard.runs(component)
+        self._guard.record_role(ACTED, component)
         if action == "meta-data":
             return RUNS, METADATA
         if self._guard.has_fault("ill", component) or self._guard.has_fault(f"bad {action}", component):

@@ -1,12 +1,13 @@
 """A model of corosync-qnetd with the ffsplit algorithm.
 
 One partition has the arbiter's vote. Another partition gets it only after every previous holder has released
-it or has timed out.
+it, has disconnected or has timed out.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 Ring = tuple[int, int]
@@ -17,6 +18,7 @@ class Report(NamedTuple):
 
     at: float
     ring: Ring
+    members: tuple[int, ...]
 
 
 class Arbiter:
@@ -30,6 +32,17 @@ class Arbiter:
     """Seconds after which a silent device is certain to have dropped its vote."""
 
     def __init__(self) -> None:
+        self.is_hasty = False
+        """True for an arbiter that is safe, but moves its vote more often than corosync-qnetd does.
+
+        It decides on outdated reports, ignores closed connections, and always prefers the lowest node id.
+        """
+        self._chosen: tuple[int, ...] = ()
+        """The members of the partition that was chosen last. They win a tie."""
+        self._answers: dict[int, tuple[Ring, bool | None]] = {}
+        """The latest answer to each node, and the ring for which it holds."""
+        self.interrupted_at: dict[int, float] = {}
+        """The time of each node's latest heartbeat that followed a missed one."""
         self._reports: dict[int, Report] = {}
         self._voting: dict[int, float] = {}
         """For each node, the time until which it may still vote unless it releases the vote."""
@@ -49,18 +62,49 @@ class Arbiter:
         """Return True if the node's device can reach the arbiter."""
         return now >= self._cut_off.get(nodeid, 0.0)
 
-    def ask(self, nodeid: int, ring: Ring, *, votes: bool, now: float) -> bool | None:
+    def disconnect(self, nodeid: int, now: float) -> None:
+        """Handle the exit of a node's device. Its machine closes the connection, unless it has lost power."""
+        if self.reaches(nodeid, now) and not self.is_hasty:
+            for known in (self._reports, self._voting, self._answers):
+                known.pop(nodeid, None)
+
+    def ask(self, nodeid: int, report: Report, *, votes: bool) -> bool | None:
         """Handle a heartbeat. Return whether the node may vote, or None if that is still undecided."""
-        self._reports[nodeid] = Report(now, ring)
-        if not votes:
+        now, previous = report.at, self._reports.get(nodeid)
+        if previous is None or now - previous.at > 1.5 * self.BEAT:
+            self.interrupted_at[nodeid] = now
+        self._reports[nodeid] = report
+        answered_ring, answer = self._answers.get(nodeid, (None, False))
+        if answer is None and not self.is_hasty:
+            # A device that waits for an answer has not told its daemon of a loss, so it has released nothing.
+            if self._voting.get(nodeid, 0.0) > now:
+                self._voting[nodeid] = now + self.SILENCE
+        elif not votes:
             self._voting.pop(nodeid, None)
-        alive = {node: one.ring for node, one in self._reports.items() if one.at > now - self.SILENCE}
-        sizes = Counter(alive.values())
-        chosen = min(alive, key=lambda node: (-sizes[alive[node]], node))
-        if alive[chosen] != ring:
+        connected = {node: one for node, one in self._reports.items() if one.at > now - self.SILENCE}
+        if self.is_hasty or _is_stable(connected):
+            answer = self._decide(report, connected)
+        elif answered_ring != report.ring or (answer and not votes):
+            answer = None
+        self._answers[nodeid] = report.ring, answer
+        if answer:
+            self._voting[nodeid] = now + self.SILENCE
+            self.voted_for.add(report.ring)
+        return answer
+
+    def _decide(self, report: Report, connected: Mapping[int, Report]) -> bool | None:
+        rings = {node: one.ring for node, one in connected.items()}
+        sizes, preferred = Counter(rings.values()), () if self.is_hasty else self._chosen
+        chosen = min(rings, key=lambda node: (-sizes[rings[node]], node not in preferred, node))
+        self._chosen = connected[chosen].members
+        if rings[chosen] != report.ring:
             return False
-        if any(until > now for node, until in self._voting.items() if alive.get(node) != ring):
-            return None
-        self._voting[nodeid] = now + self.SILENCE
-        self.voted_for.add(ring)
-        return True
+        holders = (node for node, until in self._voting.items() if until > report.at)
+        return None if any(rings.get(node) != report.ring for node in holders) else True
+
+
+def _is_stable(connected: Mapping[int, Report]) -> bool:
+    """Return True if the connected members of each reported ring have all reported that ring."""
+    return all(
+        connected.get(node, one).ring == one.ring for one in connected.values() for node in one.members
+    )

@@ -359,6 +359,15 @@ class Mark(NamedTuple):
     text: str
 
 
+class NetworkFault(NamedTuple):
+    """A period in which frames were lost, delayed or altered, or in which a node read them late."""
+
+    begin: float
+    end: float
+    sides: Mapping[int, int] | None = None
+    """For a partition, the side of each node."""
+
+
 @dataclass
 class History:
     """All records of one run, and the parameters needed to interpret them."""
@@ -374,6 +383,11 @@ class History:
     """The time at which all faults were removed."""
     pauses: list[tuple[float, float, int]] = field(default_factory=list)
     """The periods in which a running node was paused, as (begin, end, nodeid)."""
+    network_faults: list[NetworkFault] = field(default_factory=list)
+    drift: float = 0.0
+    """The most by which a node's clock runs fast or slow, as a fraction."""
+    early_consensus: bool = False
+    """True if the nodes offer early consensus."""
     jitter: float = 0.0
     """The largest jitter that the plan injected, in seconds."""
     ended_at: float = 0.0
@@ -393,6 +407,8 @@ class History:
     """The nodes that run corosync."""
     voted_for: Set[tuple[int, int]] = frozenset()
     """The rings that have had the quorum device's vote, as representative and sequence number."""
+    device_interrupted_at: Mapping[int, float] = field(default_factory=dict)
+    """The time when each node's quorum device last reached the arbiter after a break."""
     takeover_time: float = 0.0
     """The seconds after a ring has formed by which the longest lease of any absent node has expired."""
     fences_broken: bool = False

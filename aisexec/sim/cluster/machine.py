@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.journal.steps import Stored
-from aisexec.services.machine import NoMachine
+from aisexec.services.machine import NoMachine, Watchdog
 from aisexec.sim.cluster.disk import Disk
 
 EPOCH = 1_700_000_000
@@ -20,6 +20,9 @@ def host_name(nodeid: int) -> str:
 class SimulatedMachine(NoMachine):
     """A simulated host. Its wall clock drifts with its monotonic clock and can be stepped."""
 
+    has_earlier_guard = False
+    """True if the guard held something when the daemon started."""
+
     has_new_disk = False
     """True if the daemon started without a ring id file."""
 
@@ -31,6 +34,10 @@ class SimulatedMachine(NoMachine):
         self.disk: Disk
         self.ahead = 0.0
         """Seconds by which the wall clock has been stepped forward."""
+        self.watchdog: Watchdog | None = None
+
+    def open_watchdog(self, path: str) -> Watchdog:
+        return self.watchdog or super().open_watchdog(path)
 
     def journal(self) -> Stored:
         return self.disk.read()

@@ -5,20 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from math import inf
 from typing import cast
 
+from aisexec import icmap
 from aisexec.diagnostics._timing import Timing
 from aisexec.icmap import u32
 from aisexec.node.effects import ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.durable.engine import Durable
 from aisexec.services.links import Links
-from aisexec.services.options import ConfigResult, Reconfiguration
+from aisexec.services.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.reload import Reload
+from aisexec.services.watchdog.engine import SELF_FENCE_KEY
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec.sim.cluster.clients import Clients
+from aisexec.sim.cluster.config_files import ConfigFiles
 from aisexec.sim.cluster.disk import Disk
 from aisexec.sim.cluster.history import (
     Ended,
@@ -33,6 +37,7 @@ from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.cluster.releases import AISEXEC_SERVICES, CorosyncExecutive, without_services
 from aisexec.sim.cluster.sizes import sizes
 from aisexec.sim.cluster.token_watch import TokenWatch
+from aisexec.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
 from aisexec.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
 from aisexec.sim.cluster.world import World
 from aisexec.sim.programs.device import QuorumDevice
@@ -89,6 +94,7 @@ class Node:
         """The settings in the node's configuration file, or None if the file is invalid."""
         self._planned = self._usual = settings
         self.options = options
+        self.config_files = ConfigFiles()
         self.is_corosync = False
         self.missing_services: frozenset[int] = frozenset()
         """The ids of the services that the node's next incarnation leaves out."""
@@ -110,9 +116,13 @@ class Node:
         self.machine = SimulatedMachine(nodeid, self._offset)
         self.machine.programs = self.guard = SimulatedPrograms(self)
         self.disk = self._new_disk()
+        self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
+        self.has_watchdog = True
+        self._boots_at = -inf
         self.leaving = False
         """True while the node is shutting down cleanly."""
-        self.programs_end_timeout = PROGRAMS_END_TIMEOUT
+        self.programs_end_timeout: float | None = PROGRAMS_END_TIMEOUT
+        """With None, the node waits for as long as in production."""
         self._starts_again = False
         self.synchronised_since = 0.0
         self._lingers_until = 0.0
@@ -167,6 +177,8 @@ class Node:
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
         self.machine.has_new_disk = not self.disk.ring_seq
         self._load_ring_seq()
+        self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
+        self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
         kind = CorosyncExecutive if self.is_corosync else WatchedExecutive
         with without_services(AISEXEC_SERVICES if self.is_corosync else self.missing_services):
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
@@ -255,10 +267,14 @@ class Node:
 
     def _end(self, how: str) -> None:
         self.executive.update_maintenance()  # the last delivered message may have ended maintenance
+        if how == "lost" or (how == "leave" and self._watchdog.may_disarm()):
+            self._watchdog.disarm()
         self.up = False
         self.process.end()
         self.guard.on_executive_exited(how)
         self.clients.on_node_end()
+        if self.powered and how != "lost":
+            self.world.arbiter.disconnect(self.nodeid, self.world.now)
         self.world.record(Ended(self.world.now, self.incarnation, how))
         if self._starts_again:
             self.start()
@@ -271,10 +287,27 @@ class Node:
             self.disk.ring_seq, self._is_rewound = self._ring_seqs[-1], True
             self.world.record(Stored(self.world.now, self.incarnation, self.disk.ring_seq, is_rewound=True))
         self.powered = self._starts_again = False
+        self._watchdog.disarm()
         self.end("crash")
         self.disk.lose_power()
         self.guard.on_executive_exited("lost")
         self.world.record(Notified(self.world.now, self.incarnation, 0, "off", ()))
+
+    def _reset(self) -> None:
+        """Reset the machine. The daemon starts again, unless the plan has stopped it."""
+        self.world.mark(self.incarnation, "fault", "reset by its watchdog")
+        was_up = self.up and not self.leaving
+        self.power_off()
+        if was_up:
+            self._boots_at = self.world.now + BOOT_TIME
+            self.world.later(BOOT_TIME, self.power_on)
+
+    @property
+    def may_be_reset(self) -> bool:
+        """True while a failed stop or a starved watchdog may remove this node, and until it has booted."""
+        if not self.up:
+            return self.world.now <= self._boots_at
+        return self._watchdog.is_starving or self.guard.has_failed_stop
 
     def power_on(self) -> None:
         """Boot the machine and start the daemon."""
@@ -326,8 +359,13 @@ class Node:
 
     def program_event(self, event: ProgramEvent, incarnation: Incarnation) -> None:
         """Pass an event from the guard to the given incarnation, if it is still running."""
+
+        def read() -> None:
+            self.guard.on_read(event)
+            self.runner.program_event(event)
+
         if self.up and incarnation == self.incarnation:
-            self.process.do(lambda: self.runner.program_event(event))
+            self.process.do(read)
 
     # Configuration.
 
@@ -368,9 +406,11 @@ class Node:
         service.request(lambda error: self.world.mark(incarnation, "work", f"reload: {error.name}"))
         self.carry_out()
 
-    def _on_configuration_read(self, serial: int) -> None:
+    def _on_configuration_read(self, serial: int, task: FileTask | None) -> None:
         findings = ConfigResult(("corosync.conf:1: simulated syntax error",), None)
-        if self.file is not None:
+        if self.file is not None and task is not None:
+            findings, self.options = self.config_files.carry_out(task, self.file, self.read_options())
+        elif self.file is not None:
             findings = ConfigResult((), Reconfiguration(self.file, self.read_options(), self.options.keys))
         self.executive.configuration_read(serial, findings, self.process.now())
         self.runner.carry_out()
@@ -440,8 +480,9 @@ class Node:
             case Log(subsystem, priority, text):
                 self._log(subsystem, priority, text)
                 self.clients.on_node_ready()
-            case ReadConfiguration(serial):
-                self.later(READING_TIME, lambda: self.process.do(lambda: self._on_configuration_read(serial)))
+            case ReadConfiguration(serial, task):
+                read = partial(self._on_configuration_read, serial, task)
+                self.later(READING_TIME, lambda: self.process.do(read))
             case WriteJournal(step):
                 self.disk.perform(step, partial(self._journal_written, self.incarnation))
             case Shutdown(reason, _, _):

@@ -11,7 +11,9 @@ from typing import Final, Protocol
 
 from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.amf.model import START_UNIT
+from aisexec.services.ledger.fence_agents import UNFENCING
 from aisexec.services.programs import (
+    DECLARED_TIMEOUT,
     UNKNOWN_STATUS,
     Addressed,
     Clean,
@@ -24,13 +26,17 @@ from aisexec.services.programs import (
     Ran,
     Resumed,
     Started,
+    StopFailed,
     Stopped,
     Watched,
 )
 from aisexec.sim.cluster.agents import SimulatedAgents, is_agent_action
-from aisexec.sim.cluster.fence_devices import FenceDevices
+from aisexec.sim.cluster.fence_devices import FENCE_COMPONENTS, Action, FenceDevices
+from aisexec.sim.cluster.freezer import SimulatedFreezer
 from aisexec.sim.cluster.history import Incarnation, Notified, Record
 from aisexec.sim.cluster.machine import SimulatedMachine
+from aisexec.sim.cluster.node_health import NodeHealth
+from aisexec.sim.cluster.notifier import NOTIFIER_COMPONENTS, SimulatedNotifier
 
 REACTION: Final = 0.005
 """Seconds between a request to the guard and its result."""
@@ -116,7 +122,12 @@ class SimulatedPrograms:
         self._until = self._requested_until = float("-inf")
         """The lease end that the guard enforces, and the latest that the executive has sent."""
         self._owner: Incarnation | None = None
+        self._awaits_heard = False
+        """True until the executive has read `Clean`. Meanwhile the guard drops its requests."""
         self._agents = SimulatedAgents(self)
+        self._freezer = SimulatedFreezer(self._held, self._record)
+        self.health = NodeHealth(lambda event: self._soon(lambda: self._emit(event)))
+        self._notifier = SimulatedNotifier(self.later, self._record, self._emit)
         self._kept: dict[str, Held] = {}
         """The components that may keep running without an executive, as the next one will be told of them."""
         self._outlives = False
@@ -124,6 +135,8 @@ class SimulatedPrograms:
         self._leaves_running = False
         self.by_systemd: dict[str, bool] = {}
         """The systemd units that were started at boot, and whether each can be stopped."""
+        self._fence_commands: dict[int, str] = {}
+        """The component of each fence command that is running, by request number."""
         self._unit_watches: dict[str, int] = {}
         """The request number of each watch on a systemd unit, by component."""
         self._units: set[str] = set()
@@ -133,7 +146,13 @@ class SimulatedPrograms:
         self._maintained_since: float | None = None
         """The time when maintenance began on this node, or None outside maintenance."""
         self._ending_since: dict[str, float] = {}
-        """The time when the executive began to stop each service, unless it has been started since."""
+        """The time when each service began to stop, unless it has been started since."""
+        self._stop_timeouts: dict[str, float] = {}
+        """The timeout that each agent's stop action has been recorded with."""
+        self._lingering: dict[str, object] = {}
+        """The agents that are still stopping since the lease has expired, each with a token for its timer."""
+        self._failed_stops: set[str] = set()
+        """Those of them whose stop has failed at least once."""
         self._by_force = False
         """True while components are stopped by a crash or power loss rather than by a decision."""
 
@@ -141,6 +160,11 @@ class SimulatedPrograms:
     def any(self) -> bool:
         """True if any component runs."""
         return bool(self._held)
+
+    @property
+    def has_failed_stop(self) -> bool:
+        """True from a `StopFailed` until the agent has stopped."""
+        return bool(self._failed_stops)
 
     @property
     def is_off(self) -> bool:
@@ -161,7 +185,8 @@ class SimulatedPrograms:
         """Inject a fault into a service for `seconds`.
 
         With "fail" its processes exit at once, with "ill" its checks fail, and with "stuck" it cannot be
-        stopped.
+        stopped. When the lease expires, an agent needs its whole stop timeout with "slow", and fails to stop
+        with "wedged".
         """
         self._faults[what, service] = self._node.world.now + seconds
 
@@ -230,8 +255,18 @@ class SimulatedPrograms:
 
         self._node.world.later(seconds, act)
 
+    def pause(self) -> None:
+        """Pause the guard and the components together with their machine. The clocks keep running."""
+        self._freezer.is_paused = True
+        self._freezer.freeze()
+
+    def resume(self) -> None:
+        self._freezer.is_paused, self._freezer.resumed_at = False, self._node.world.now
+        self._hold_until(self._until)
+
     def kill_guard(self) -> None:
         """Kill the guard. Its successor stops everything before it accepts requests."""
+        self._notifier.kill()
         self._kept.clear()
         self._by_force = True
         if self._owner is not None:
@@ -259,7 +294,7 @@ class SimulatedPrograms:
     def on_executive_started(self) -> None:
         """Connect a new executive, which can make requests once everything that was not kept has stopped."""
         self._requested_until = float("-inf")
-        self._node.machine.is_restarting = False
+        self._node.machine.is_restarting, self._node.machine.has_earlier_guard = False, self.any
         self._begin("it begins")
 
     def _begin(self, why: str) -> None:
@@ -271,6 +306,9 @@ class SimulatedPrograms:
             self._owner = incarnation
             if self._kept:
                 self._resume()
+                return
+            if self._lingering and not self._by_force:  # Clean follows when the last stop has succeeded
+                self._hold_until(self._requested_until)
                 return
             self._end_all()
             self._by_force = False
@@ -289,8 +327,11 @@ class SimulatedPrograms:
 
     def on_executive_exited(self, how: str) -> None:
         """Handle the executive's exit. `how` is as in its history record; "lost" means a power loss."""
-        self._owner = None
+        self._owner, self._awaits_heard = None, False
+        self._notifier.kill()
         self._unit_watches.clear()
+        self.allow_pause(0.0)
+        self.health.forget_watches()
         if how == "leave" and not self._leaves_running:
             self._outlives = False
         self._leaves_running = False
@@ -305,22 +346,35 @@ class SimulatedPrograms:
 
     def _end_orphans(self) -> None:
         if self._owner is None:
-            self._end_all(self._kept)
+            # The executive's exit does not make a failing stop succeed. The next one is told of the agent.
+            stuck = (one for one in self._held if self.by_agent(one) and self.has_fault("stuck", one))
+            self._end_all({*self._kept, *self._lingering, *(stuck if self._kept else ())})
 
     def _end_all(self, kept: Container[str] = ()) -> None:
+        if not kept:
+            self._freezer.forget()
         for component in reversed(list(self._held)):  # the users of a file system stop before it is unmounted
             if component not in kept:
                 self._record_end(component)
 
     def _emit(self, event: ProgramEvent) -> None:
         if self._owner is not None:
+            self._awaits_heard |= isinstance(event, Clean)
             self._node.program_event(event, self._owner)
 
+    def on_read(self, event: ProgramEvent) -> None:
+        """Note that the executive has read an event. It acknowledges `Clean` at once."""
+        self._awaits_heard &= not isinstance(event, Clean)
+
     def _soon(self, action: Callable[[], None]) -> None:
+        if self._awaits_heard:
+            return
         incarnation = self._owner
 
         def act() -> None:
-            if incarnation is not None and self._owner == incarnation:
+            if self._freezer.is_frozen:
+                self._freezer.deferred.append(act)
+            elif incarnation is not None and self._owner == incarnation and not self._lingering:
                 action()
 
         self._node.world.later(REACTION, act)
@@ -328,11 +382,21 @@ class SimulatedPrograms:
     # The `Programs` interface.
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        if component.startswith("fence="):
-            self._fence(number, command, timeout)
+        if component.startswith(FENCE_COMPONENTS):
+            self._fence(number, component, command, timeout)
             return
+        if component.startswith(NOTIFIER_COMPONENTS):
+            if self._owner is not None:
+                self._notifier.run(number, component, command, timeout)
+            return
+        if command.ending:
+            self._freezer.unfreezable.add(component)
+        self._note_stop_timeout(component, command)
 
         def run() -> None:
+            if (answer := self.health.answer(component, command.argv)) is not None:
+                self._emit(Ran(number, answer[0], False, answer[1]))
+                return
             if command.argv[:1] == ("systemctl",) and (
                 asked := self._ask_systemd(component, command.argv)
             ) is not None:
@@ -350,6 +414,10 @@ class SimulatedPrograms:
 
         self._soon(run)
 
+    def _note_stop_timeout(self, component: str, command: Command) -> None:
+        if command.keeps and DECLARED_TIMEOUT in command.env:
+            self._stop_timeouts[component] = int(command.env[DECLARED_TIMEOUT]) / 1000
+
     def _ask_systemd(self, component: str, argv: tuple[str, ...]) -> tuple[int, bool, str] | None:
         """Answer a systemctl query, or a stop of a unit started at boot. Return None for other commands."""
         if argv[1] == "is-active":
@@ -364,13 +432,22 @@ class SimulatedPrograms:
             return 0, False, ""
         return None
 
-    def _fence(self, number: int, command: Command, timeout: float) -> None:
+    def _fence(self, number: int, component: str, command: Command, timeout: float) -> None:
         fence_devices, incarnation = self._node.world.fence_devices, self._owner
         late = fence_devices.delay >= timeout
+        self._fence_commands[number] = component
 
         def switch() -> None:
-            if incarnation is not None and self._owner == incarnation:
-                self._emit(Ran(number, KILLED if late else fence_devices.switch(command), late, ""))
+            is_killed = self._fence_commands.pop(number, None) is None
+            if is_killed or incarnation is None or self._owner != incarnation:
+                return
+            status = KILLED if late else fence_devices.switch(command, self._node.incarnation[0])
+            agent, name, action, _ = Action.of(command)
+            if agent in UNFENCING and action != "status" and status == 0:
+                nodeid = fence_devices.nodeid_of(name)
+                if (nodeid in fence_devices.registered) is (action == "on"):  # the device may lie
+                    self._record(f"disk {action}", str(nodeid))
+            self._emit(Ran(number, status, late, ""))
 
         self._node.world.later(min(fence_devices.delay, timeout), switch)
 
@@ -386,6 +463,7 @@ class SimulatedPrograms:
         self._soon(start)
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
+        self._fence_commands = {n: name for n, name in self._fence_commands.items() if name != component}
         self._begin_to_end(component)
 
         def stop() -> None:
@@ -399,7 +477,11 @@ class SimulatedPrograms:
 
     def watch(self, number: int, component: str, pid: int, depth: int) -> None: ...
 
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        self.health.watch_link(number, address, device)
+
     def unwatch(self, number: int) -> None:
+        self.health.unwatch(number)
         watches = self._unit_watches.items()
         self._unit_watches = {component: other for component, other in watches if other != number}
 
@@ -428,6 +510,8 @@ class SimulatedPrograms:
         self._soon(remove)
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
+        self._freezer.unfreezable.add(component)
+
         def mounted() -> None:
             self._record_start(component, 0)
             self._emit(Mounted(number, ""))
@@ -456,6 +540,12 @@ class SimulatedPrograms:
                 self._begin_to_end(component)  # the stop may begin with notifying the other replicas
                 del self._kept[component]
 
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
+        freezer = self._freezer
+        freezer.seconds, freezer.is_fenced = seconds, is_fenced
+        if freezer.is_frozen and not freezer.is_paused and not freezer.may_freeze(self._node.world.now):
+            self._lease_over(self._until)
+
     def leave_running(self) -> None:
         self._leaves_running = True
 
@@ -466,13 +556,47 @@ class SimulatedPrograms:
 
     def _hold_until(self, until: float) -> None:
         self._until = until
+        if until > self._node.world.now:
+            self._freezer.thaw()
         self._node.world.later(max(0.0, until - self._node.world.now), lambda: self._lease_over(until))
 
     def _lease_over(self, until: float) -> None:
-        if until == self._until and (self._held or self._kept):
+        freezer, now = self._freezer, self._node.world.now
+        if until != self._until or freezer.is_paused or self._lingering:
+            return
+        if not (self._held or self._kept):
+            freezer.thaw()
+        elif freezer.may_freeze(now):
+            freezer.freeze()
+            self._node.world.later(freezer.deadline - now + MOMENT, lambda: self._lease_over(until))
+        else:
+            freezer.forget()
             self._kept.clear()
-            self._end_all()
-            self._emit(Clean("the lease is over"))
+            for component in sorted(self._held.keys() & self._stop_timeouts.keys()):
+                if self.has_fault("slow", component) or self.has_fault("wedged", component):
+                    token = self._lingering[component] = object()
+                    self._begin_to_end(component)
+                    self._linger(component, token)
+            self._end_all(self._lingering)
+            if not self._lingering:
+                self._emit(Clean("the lease is over"))
+
+    def _linger(self, component: str, token: object) -> None:
+        """Let an agent's stop take its whole timeout. Meanwhile the guard drops requests."""
+
+        def on_timeout() -> None:
+            if self._lingering.get(component) is not token:
+                return
+            if self.has_fault("wedged", component):
+                self._failed_stops.add(component)
+                self._emit(StopFailed(f"{component} cannot be stopped"))
+                self._linger(component, token)
+                return
+            self._record_end(component)
+            if not self._lingering:
+                self._emit(Clean("the lease is over"))
+
+        self._node.world.later(self._stop_timeouts[component], on_timeout)
 
     # Recording what happens to components.
 
@@ -504,6 +628,10 @@ class SimulatedPrograms:
         self._record("runs", component)
 
     def _record_end(self, component: str, *how: str) -> None:
+        if how and component in self._lingering:
+            return  # the stop action is still running
+        self._lingering.pop(component, None)
+        self._failed_stops.discard(component)
         if self._held.pop(component, None) is not None:
             if not how and not self._may_end(component):
                 how = (IN_MAINTENANCE,)

@@ -11,6 +11,7 @@ from aisexec.services import registry
 from aisexec.services.base import Context, Message, Service
 from aisexec.services.definitions.engine import Definitions
 from aisexec.services.evs.engine import Evs
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
 from aisexec.sim.cluster.watched import WatchedExecutive
 
@@ -31,6 +32,14 @@ class _AbsentEvs(Evs):
         return {}
 
 
+class _AbsentLedger(Ledger):
+    """A stand-in for the ledger, so that AMF reports to the other nodes as it does in release 1.3.4."""
+
+    @property
+    def is_deciding(self) -> bool:
+        return False
+
+
 @contextmanager
 def without_services(ids: Set[int]) -> Iterator[None]:
     """Leave the given services out of the executives that are built in this context.
@@ -38,6 +47,8 @@ def without_services(ids: Set[int]) -> Iterator[None]:
     A service that others require is still created, but gets no events and is in no service list.
     """
     kinds = tuple(kind for kind in registry.SERVICES if kind is not Definitions or kind.id not in ids)
+    if Ledger.id in ids:
+        kinds = tuple(_AbsentLedger if kind is Ledger else kind for kind in kinds)
 
     def make_services(context_for: Callable[[str], Context]) -> dict[int, Service]:
         with patch.object(registry, "SERVICES", kinds):

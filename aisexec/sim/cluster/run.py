@@ -14,6 +14,7 @@ from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.lease_length import STOPPING, lease_length
 from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
+from aisexec.services.watchdog.engine import RESET_FACTOR, SELF_FENCE_KEY, TIMEOUT
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster._agenda import TooManyEventsError
 from aisexec.sim.cluster.arbiter import Arbiter
@@ -201,7 +202,9 @@ class Simulation:
         history = self.network.history
         history.keys, history.votes, history.weights = keys, votes, weights
         history.corosync = frozenset(plan.nodes) - frozenset(plan.aisexec_nodes)
-        history.voted_for = self.network.arbiter.voted_for
+        arbiter = self.network.arbiter
+        arbiter.is_hasty = not votes.qnetd
+        history.voted_for, history.device_interrupted_at = arbiter.voted_for, arbiter.interrupted_at
         for nodeid, node in self.network.nodes.items():
             node.is_corosync = nodeid in history.corosync
             if weights[nodeid] != 1:
@@ -260,7 +263,8 @@ class Simulation:
         network = self.network
         if 0 < len(self._alive()) < len(network.nodes) and LEASED.intersection(network.services):
             formed = max(node.synchronised_since for node in network.nodes.values())
-            until = formed + network.history.takeover_time + self._usual_token
+            reset_time = RESET_FACTOR * TIMEOUT if self.plan.keys.get(SELF_FENCE_KEY) == "yes" else 0.0
+            until = formed + network.history.takeover_time + reset_time + self._usual_token
             network.run(max(network.now, until), self.events_max)
             self._settle(network.now + SETTLE_ROUNDS * round_time)
 
@@ -335,6 +339,8 @@ class Simulation:
     def settled(self) -> bool:
         """Return True if all running nodes form one synchronised ring and have delivered the same messages.
         """
+        if any(node.may_be_reset for node in self.network.nodes.values()):
+            return False
         members = self._alive()
         nodes = [self.network.nodes[n] for n in members]
         return (

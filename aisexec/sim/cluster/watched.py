@@ -162,10 +162,12 @@ class WatchedExecutive(Executive):
 
     @property
     def is_config_comparison_pending(self) -> bool:
-        """True if a reload is in progress, or differing amf.conf files are about to force a new ring."""
+        """True if a reload is in progress, or differing amf.conf files may yet force a new ring."""
         reload = self.services.get(Reload.id)
         reloads = isinstance(reload, Reload) and reload.is_in_progress
-        return self._failover is not None and (reloads or self._failover.sync.is_comparison_pending)
+        if self._failover is None:
+            return False
+        return reloads or self._failover.sync.is_comparison_pending or not self._failover.sync.is_consistent
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world

@@ -15,6 +15,8 @@ from aisexec.sim.plans.service_work import (
     service_work,
     writers_at_outages,
 )
+from aisexec.sim.plans.silences import borrowed_profile, draw_single_failures, with_early_consensus
+from aisexec.sim.plans.snapshots import with_snapshot
 from aisexec.sim.plans.staged_heals import draw_staged_heal
 from aisexec.sim.plans.step import Step, Times
 from aisexec.sim.plans.world import draw_world
@@ -36,8 +38,11 @@ PROFILES = {
     "merges": "repeated partitions and merges while clients on all nodes write the same checkpoints",
     "power": "power cuts, on all nodes or one by one, while clients write durable checkpoints",
     "queues": "power cuts while clients use durable queues",
+    "jobs": "all faults and power cuts, while workers compete for the jobs of work queues",
     "reunions": "partitions of five nodes heal in stages while clients on all nodes use the same queues",
+    "snapshots": "as amf, and all or some machines are paused for about a lease or longer",
     "world": "mixed voters and unequal timeouts; long outages, maintenance and admin commands",
+    "silences": "early consensus, under single failures or with the faults of other profiles",
 }
 
 _FOR_SERVICES = {
@@ -75,8 +80,9 @@ FAULT_KINDS: dict[str, dict[str, int]] = {
 }  # fmt: skip
 """The weight of each kind of fault in each profile."""
 FAULT_KINDS["queues"] = FAULT_KINDS["power"]
+FAULT_KINDS["jobs"] = {**_FOR_SERVICES, "unplug": 2, "outage": 2, "stall": 1, "parting": 2}
 
-LENGTHS = {"storm": 3, "merges": 4, "lck": 2, "amf": 2, "reunions": 4, "power": 3, "queues": 3}
+LENGTHS = {"storm": 3, "merges": 4, "lck": 2, "amf": 2, "reunions": 4, "power": 3, "queues": 3, "jobs": 3}
 """Factors by which some profiles run longer, for example so that leases can expire."""
 
 NODE_COUNTS = (1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7, 8)
@@ -135,6 +141,12 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
     if profile == "world":
         return draw_world(seed, nodes)
+    if profile == "silences":
+        other = borrowed_profile(seed)
+        plan = make_plan(seed, nodes=nodes, profile=other) if other else draw_single_failures(seed, nodes)
+        return with_early_consensus(plan)
+    if profile == "snapshots":
+        return with_snapshot(make_plan(seed, nodes=nodes, profile="amf"))
     draw = random.Random(seed * 2 + 1)
     count = nodes or COUNTS.get(profile) or draw.choice(NODE_COUNTS)
     ids = tuple(sorted(draw.sample(range(1, max(2 * count, 10)), count)))
@@ -165,7 +177,7 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
         nodes=ids,
         network=_network(draw, profile),
         timeouts=timeouts,
-        votes=_votes(draw, count),
+        votes=_votes(draw, count).with_drawn_arbiter(seed),
         keys=dict(KEYS.get(profile, {})),
         heal=heal,
         steps=tuple(sorted(steps, key=lambda step: step.at)),

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from aisexec.services.ledger import engine, term
-from aisexec.services.ledger.engine import Claim, Ledger
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger import state, term
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Claim, Use
 from aisexec.sim.plans.mutation import Patches
 
 
 def no_lease() -> Patches:
     """Release an absent node without waiting for its lease."""
-    return [(module, "wait_ms", lambda record, default: 0) for module in (term, engine)]
+    return [(module, "wait_ms", lambda record, default: 0) for module in (term, state)]
 
 
 def never_blind() -> Patches:

@@ -14,19 +14,22 @@ from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
 from aisexec.services import newest_quorum
+from aisexec.services.amf.cluster.supervisor import Supervisor
 from aisexec.services.amf.engine import Amf
 from aisexec.services.cpg import engine as cpg
+from aisexec.services.exchange import Exchange
 from aisexec.services.votequorum import counting as votequorum_counting
 from aisexec.services.votequorum import state as votequorum_state
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.plans.ledger_faults import never_blind
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.registry import SERVICES
-from aisexec.totem import commit, core, interrupted, operational, recovery, ring, stack, wire
+from aisexec.totem import commit, core, early_consensus, interrupted, operational, recovery, ring, stack, wire
 from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._visit import token_arrived
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.core import Core, State
+from aisexec.totem.failure_detector import FailureDetector
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.packing import Packer
 from aisexec.totem.sequence import MASK, following, lte
@@ -378,6 +381,26 @@ def _not_stored() -> Patches:
     return [(ring, "enter_commit", forget), (consensus, "enter_commit", forget)]
 
 
+@mutation("drops-the-slow", "early consensus drops every node that has not answered, silent or not",
+          "no false exclusion", profile="silences")  # fmt: skip
+def _drops_the_slow() -> Patches:
+    def missing(core: Core, detector: FailureDetector, candidates: set[int], answered: set[int]) -> set[int]:
+        return candidates - answered if detector.silent(core.now) & candidates else set()
+
+    return [(early_consensus, "missing_nodes", missing)]
+
+
+@mutation("minority-waits", "only a majority uses early consensus", "minority first", profile="silences")
+def _minority_waits() -> Patches:
+    missing_nodes = early_consensus.missing_nodes
+
+    def missing(core: Core, detector: FailureDetector, candidates: set[int], answered: set[int]) -> set[int]:
+        is_majority = 2 * len(answered) > len(detector.members)
+        return missing_nodes(core, detector, candidates, answered) if is_majority else set()
+
+    return [(early_consensus, "missing_nodes", missing)]
+
+
 @mutation("begins-at-zero", "a node that lost its state numbers rings from 0, as in corosync",
           "ring ids", profile="crashes")  # fmt: skip
 def _begins_at_zero() -> Patches:
@@ -495,9 +518,9 @@ def _barrier_skipped() -> Patches:
 def _never_in_step() -> Patches:
     barrier = sync.Sync._on_barrier
 
-    def deaf(self: sync.Sync, nodeid: int, message: Any) -> None:
+    def deaf(self: sync.Sync, nodeid: int) -> None:
         if self._index + 1 < len(self._order) or not self._host.core.me % 2:  # type: ignore[attr-defined]
-            barrier(self, nodeid, message)
+            barrier(self, nodeid)
 
     return [(sync.Sync, "_on_barrier", deaf)]
 
@@ -568,7 +591,11 @@ def _device_vote_unnoticed() -> Patches:
 @mutation("device-older-part-wins", "an older partition with the quorum device's vote may win",
           "one active", profile="amf")  # fmt: skip
 def _device_older_part_wins() -> Patches:
-    return [(newest_quorum.NewestQuorum, "epoch_offset", lambda self, ring_seq: 1)]
+    return [
+        (newest_quorum.NewestQuorum, "epoch_offset", lambda self, ring_seq: 1),
+        (Exchange, "prefer", lambda self, current: None),
+        (Supervisor, "on_table_adopted", lambda self: None),
+    ]
 
 
 @mutation("admin-state-forgotten", "a new ring unlocks what operators have locked", "admin commands",

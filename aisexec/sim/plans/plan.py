@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, fields, replace
+from random import Random
 
 from aisexec.sim.plans.step import Step as Step
 from aisexec.sim.services.amf.cluster import EDITIONS
@@ -54,6 +55,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "stop": (2, "NODE SECONDS: shut down cleanly; the node's programs take SECONDS to stop"),
     "unvoted": (2, "NODE SECONDS: disconnect the node's quorum device from the arbiter"),
     "pause": (2, "NODE SECONDS: suspend the daemon; it resumes with expired timers and queued frames"),
+    "snapshot": (2, "1,2,3 SECONDS: pause whole machines with their guards; their clocks keep running"),
     "slow": (3, "NODE DELAY SECONDS: delay every frame to the node by DELAY"),
     "busy": (3, "NODE TURN SECONDS: let the daemon poll its sockets and timers only every TURN seconds"),
     "cut": (3, "FROM TO SECONDS: drop all frames in this direction"),
@@ -154,6 +156,12 @@ class Votes:
     """1 sets `two_node_takeover: yes` for locks and services."""
     tie_breaker: float = 0.0
     """1 lets the half with the lowest node id win an even split, and 2 the half with the highest."""
+    qnetd: float = 0.0
+    """1 if the device's arbiter decides as corosync-qnetd does. Otherwise it moves its vote more often."""
+
+    def with_drawn_arbiter(self, seed: int) -> Votes:
+        """Return a copy with either kind of arbiter, drawn from a random source of its own."""
+        return replace(self, qnetd=float(bool(self.device) and Random(f"arbiter {seed}").random() < 0.5))
 
 
 @dataclass(frozen=True)

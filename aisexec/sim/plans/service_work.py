@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from aisexec.sim.plans.callback_faults import draw_callback_fault
 from aisexec.sim.plans.step import NAMES, Step, Times, Worker
 from aisexec.sim.services.ckpt.work import draw_durable_checkpoints, draw_last_writes, draw_same_checkpoints
-from aisexec.sim.services.msg.work import draw_durable_queues, draw_same_queues
+from aisexec.sim.services.msg.work import draw_durable_queues, draw_jobs, draw_same_queues
 from aisexec.sim.services.registry import SERVICES
 
 MIXED_CHANCE = 0.25
@@ -28,6 +28,7 @@ OWN_WORK: Mapping[str, Callable[[random.Random, Sequence[int], Times], list[Step
     "merges": draw_same_checkpoints,
     "power": draw_durable_checkpoints,
     "queues": draw_durable_queues,
+    "jobs": draw_jobs,
     "reunions": draw_same_queues,
 }
 """The workload generators of profiles that have their own."""

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
+from math import inf
 from typing import Any
 
+from aisexec.sim.cluster.history import NetworkFault
 from aisexec.sim.cluster.knet import KnetNetwork
 from aisexec.sim.cluster.network import Fault, Network
 from aisexec.sim.cluster.releases import COROSYNC_SERVICES
@@ -41,6 +43,15 @@ class StepRunner:
             except (ValueError, KeyError) as error:
                 raise PlanError(f"step '{step}': {error}") from None
             network.at(step.at, self._do, step, action)
+        history, profile = network.history, self.plan.network
+        history.early_consensus = bool(self.plan.timeouts.get("early_consensus"))
+        history.drift = profile.drift
+        if profile.loss or profile.corrupt:
+            history.network_faults.append(NetworkFault(0.0, inf))
+
+    def _note_fault(self, seconds: float, sides: Mapping[int, int] | None = None) -> None:
+        now, history = self.network.now, self.network.history
+        history.network_faults.append(NetworkFault(now, min(now + seconds, self.plan.heal), sides))
 
     def _do(self, step: Step, action: Callable[[], None]) -> None:
         self.network.mark(None, "work" if step.verb in _WORK else "fault", str(step).split(" ", 1)[1])
@@ -71,6 +82,7 @@ class StepRunner:
         def begin() -> None:
             if network.now < self.plan.heal:
                 network.faults.append(fault)
+                self._note_fault(span, fault.sides)
                 network.later(span, end)
 
         return begin
@@ -134,6 +146,20 @@ class StepRunner:
 
         return pause
 
+    def _snapshot(self, step: Step) -> Callable[[], None]:
+        names, span = step.arguments[0].split(","), step.arguments[1]
+        daemons = [self._pause(Step(step.at, "pause", (name, span))) for name in names]
+        nodes = [self.network.nodes[self._node(name)] for name in names]
+
+        def pause() -> None:
+            for node, pause_daemon in zip(nodes, daemons, strict=True):
+                if node.up and not node.paused and self.network.now + float(span) < self.plan.heal:
+                    node.guard.pause()
+                    self.network.later(float(span), node.guard.resume)
+                    pause_daemon()
+
+        return pause
+
     def _unvoted(self, step: Step) -> Callable[[], None]:
         network, node, span = self.network, self._node(step.arguments[0]), float(step.arguments[1])
         return lambda: network.arbiter.cut_off(node, min(network.now + span, self.plan.heal))
@@ -151,6 +177,7 @@ class StepRunner:
         def begin() -> None:
             if self.network.now < self.plan.heal:
                 node.turn = turn
+                self._note_fault(span)
                 self.network.later(span, end)
 
         return begin
@@ -317,6 +344,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "stop": StepRunner._leave,
     "start": StepRunner._start,
     "pause": StepRunner._pause,
+    "snapshot": StepRunner._snapshot,
     "unvoted": StepRunner._unvoted,
     "slow": StepRunner._slow,
     "busy": StepRunner._busy,

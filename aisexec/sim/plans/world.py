@@ -49,20 +49,40 @@ OWNER, OPERATOR, WRITER, SENDER, FIRST_VISITOR = 11, 12, 13, 14, 100
 FOR_EVER: Final = 1000
 """A number of seconds that outlasts every run."""
 
+SELF_FENCE: Final = {"amf.self_fence": "yes", "resources.watchdog_device": "/dev/watchdog"}
+
 
 def draw_world(seed: int, count: int | None = None) -> Plan:
     """Generate the plan of a seed. Without `count`, the seed chooses 2 to 5 nodes."""
     draw = random.Random(f"world {seed}")
     nodes = tuple(range(1, (count or draw.choice(NODE_COUNTS)) + 1))
     votes, setup = _draw_cluster(draw, nodes)
+    votes = votes.with_drawn_arbiter(seed)
     plan = Plan(seed, nodes, NetworkProfile(latency=0.002), dict(TIMEOUTS), votes, steps=tuple(setup))
     story = _Story(draw, plan)
     story.tell()
     keys = {f"{service}.durable": "*" for service in ("ckpt", "msg") if service in story.workload}
     if draw.random() < 0.2 and not votes.two_node:
         keys["amf.fence_required"] = "no"
+    if "amf" in story.workload:
+        keys |= _draw_stops(random.Random(f"stops {seed}"), votes, story)
     steps = sorted((*setup, *story.steps), key=lambda step: step.at)
     return replace(plan, keys=keys, heal=story.heal, steps=tuple(steps))
+
+
+def _draw_stops(draw: random.Random, votes: Votes, story: _Story) -> dict[str, str]:
+    """Make agents stop slowly, or not at all where a watchdog resets their node. Return the keys for that.
+
+    A failing stop ends with the other faults: a node that quorum depends on is never reset, and would hold up
+    its services for ever.
+    """
+    self_fences, begin = draw.random() < 0.25 and not votes.two_node, WARM_UP - 1
+    if self_fences or draw.random() < 0.4:
+        verb = "amf.wedged" if self_fences else "amf.slow"
+        seconds = round(story.heal - begin, 4) if self_fences else FOR_EVER
+        for node in story.servers:
+            story.steps.append(Step(begin, verb, tuple(map(str, (node, OPERATOR, "db", seconds)))))
+    return SELF_FENCE if self_fences else {}
 
 
 def _draw_cluster(draw: random.Random, nodes: Sequence[int]) -> tuple[Votes, list[Step]]:

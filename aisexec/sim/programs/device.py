@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar, Final
 
-from aisexec.sim.cluster.arbiter import Arbiter
+from aisexec.sim.cluster.arbiter import Arbiter, Report
 from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.program import Pending, Program, Recorder, pack
 from aisexec_ipc.layouts import votequorum
@@ -47,7 +47,7 @@ class QuorumDevice(Program):
         if not self._members:
             return
         if arbiter.reaches(node, now):
-            allowed = arbiter.ask(node, self._ring, votes=self._votes, now=now)
+            allowed = arbiter.ask(node, Report(now, self._ring, self._members), votes=self._votes)
             self._votes, self._allowed_at, self._allowed_for = bool(allowed), now, self._ring
             if allowed is None:
                 return

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, cast
 from aisexec.services.amf.model import Kind as ComponentKind
 from aisexec.sim.plans.step import Step
 from aisexec.sim.rehearsal.fixture import RehearsedCluster
-from aisexec.sim.rehearsal.model import ClusterModel
+from aisexec.sim.rehearsal.model import BOARDS, ClusterModel
 from aisexec.sim.rehearsal.qnetd import Qnetd
 from aisexec.sim.services.amf.program import AmfProgram
 from aisexec_ipc.layouts.amf import SERVICE_NAME
@@ -21,6 +21,8 @@ SLOW_ANSWER: Final = 3.0
 """Seconds that a health check takes on an overloaded machine."""
 BUSY_TIME: Final = 60.0
 """Seconds for which the machine is overloaded."""
+CHECKS_TIME: Final = 30.0
+"""Seconds that failing node checks are given to reach their `fall`."""
 RESTART_TIME: Final = 10.0
 """Seconds for which a restarted daemon is down."""
 OFF_TIME: Final = 30.0
@@ -29,17 +31,6 @@ OPERATOR: Final = 900
 """The pid of the simulated operator's command."""
 UPGRADE_PAUSE: Final = 15.0
 """Seconds between two nodes of a rolling restart."""
-
-BOARDS: Final = (
-    "fence_ipmilan",
-    "fence_ilo",
-    "fence_idrac",
-    "fence_drac",
-    "fence_imm",
-    "fence_redfish",
-    "fence_ipmi",
-)
-"""Fence agents that use a management controller inside the machine."""
 
 
 class Failure(NamedTuple):
@@ -89,8 +80,13 @@ def _each_node(do: Callable[[RehearsedCluster, int], None]) -> Callable[[Rehears
     return act
 
 
-def _die(stage: RehearsedCluster, nodeid: int) -> None:
+def _switch_off(stage: RehearsedCluster, nodeid: int) -> None:
     stage.nodes[nodeid].power_off()
+
+
+def _die(stage: RehearsedCluster, nodeid: int) -> None:
+    stage.halted.add(nodeid)
+    _switch_off(stage, nodeid)
 
 
 def _lose_power(stage: RehearsedCluster, nodeid: int) -> None:
@@ -101,6 +97,13 @@ def _lose_power(stage: RehearsedCluster, nodeid: int) -> None:
 def _pause(stage: RehearsedCluster, nodeid: int) -> None:
     stage.pause(nodeid)
     stage.later(stage.subject.lease + 5.0, lambda: stage.resume(nodeid))
+
+
+def _snapshot(stage: RehearsedCluster, nodeid: int) -> None:
+    guard = stage.nodes[nodeid].guard
+    guard.pause()
+    stage.later(stage.subject.lease + 5.0, guard.resume)
+    _pause(stage, nodeid)
 
 
 def _restart(stage: RehearsedCluster, nodeid: int) -> None:
@@ -140,7 +143,7 @@ def _crash(stage: RehearsedCluster, failure: Failure) -> None:
 
 
 def _move(stage: RehearsedCluster, failure: Failure) -> None:
-    """Move a service, as `aisexec-amf move` does."""
+    """Move a service, as `aisctl service move` does."""
     node = next(node for node in stage.nodes.values() if node.serving)
     entity = stage.cluster.instances[stage.group(failure.service).instances[0]].name
     node.clients.use(OPERATOR, SERVICE_NAME)
@@ -158,6 +161,11 @@ def _slow_stop(stage: RehearsedCluster, failure: Failure) -> None:
     stage.behaviour_of(failure.service).stop = SLOW_STOP
 
 
+def _fail_stops(stage: RehearsedCluster, failure: Failure) -> None:
+    for nodeid in stage.timelines[failure.service].where(stage.now):
+        stage.nodes[nodeid].guard.inject("wedged", failure.service, float("inf"))
+
+
 def _slow_answer(stage: RehearsedCluster, failure: Failure) -> None:
     behaviour = stage.behaviour_of(failure.service)
     before, behaviour.answer = behaviour.answer, SLOW_ANSWER
@@ -168,8 +176,34 @@ def _refuse(stage: RehearsedCluster, failure: Failure) -> None:
     stage.behaviour_of(failure.service).refuses |= set(failure.nodes)
 
 
+def _break(stage: RehearsedCluster, failure: Failure) -> None:
+    stage.behaviour_of(failure.service).refuses |= set(stage.timelines[failure.service].where(stage.now))
+    _crash(stage, failure)
+
+
+def _lose_carrier(stage: RehearsedCluster, nodeid: int) -> None:
+    for device in _devices(stage.subject, nodeid):
+        stage.nodes[nodeid].guard.health.set_carrier(device, is_up=False)
+
+
+def _devices(model: ClusterModel, nodeid: int) -> list[str]:
+    """Return the network devices that amf.conf names for a node's virtual IPs."""
+    units = (unit for unit in model.services.units if unit.nodeid == nodeid)
+    return sorted({one.device for unit in units for one in unit.components} - {""})
+
+
+def _fail_node_checks(stage: RehearsedCluster, failure: Failure) -> None:
+    for nodeid in failure.nodes:
+        health = stage.nodes[nodeid].guard.health
+        for check in stage.group(failure.service).node_checks:
+            health.failing.add(check.name)
+            if check.link:
+                health.set_carrier(check.link, is_up=False)
+
+
 KINDS: Final[Mapping[str, Kind]] = {
     "node": Kind("{nodes} dies", _each_node(_die)),
+    "off": Kind("{nodes} is powered off, and its fence device says so", _each_node(_switch_off)),
     "power": Kind("{nodes} and its management controller lose power", _each_node(_lose_power)),
     "cable": Kind("{nodes} is disconnected", lambda stage, failure: stage.cut(failure.nodes)),
     "network": Kind(
@@ -185,14 +219,14 @@ KINDS: Final[Mapping[str, Kind]] = {
     "device": Kind("the quorum device is unreachable", _lose_device, is_latent=True),
     "fence": Kind("fencing fails", _break_fencing, is_latent=True),
     "pause": Kind("{nodes} hangs temporarily", _each_node(_pause), lasts=False),
+    "snapshot": Kind("all nodes are paused, as in a host snapshot", _each_node(_snapshot), lasts=False),
     "restart": Kind("{nodes} is restarted", _each_node(_restart), lasts=False, lasting=RESTART_TIME),
     "upgrade": Kind(
         "all nodes are restarted in turn", _upgrade, lasts=False, for_each=RESTART_TIME + UPGRADE_PAUSE
     ),
-    "blackout": Kind(
-        "all nodes lose power for 30 s", _black_out, lasts=False, lasting=OFF_TIME
-    ),
+    "blackout": Kind("all nodes lose power for 30 s", _black_out, lasts=False, lasting=OFF_TIME),
     "crash": Kind("the program of {service} dies", _crash, lasts=False),
+    "broken": Kind("{service} dies and cannot start on that node again", _break),
     "move": Kind("an operator moves {service}", _move, lasts=False),
     "hang": Kind(
         "the program of {service} hangs", lambda stage, failure: stage.hang(failure.service), lasts=False
@@ -205,6 +239,11 @@ KINDS: Final[Mapping[str, Kind]] = {
         lasting=BUSY_TIME,
     ),
     "slow stop": Kind(f"{{service}} takes {SLOW_STOP:.0f} s to stop", _slow_stop, is_latent=True),
+    "carrier": Kind("the virtual IPs of {nodes} lose their link", _each_node(_lose_carrier)),
+    "node check": Kind(
+        "the node checks of {service} fail on {nodes}", _fail_node_checks, lasting=CHECKS_TIME
+    ),
+    "failed stop": Kind("the agent of {service} cannot stop it", _fail_stops, is_latent=True),
     "refusal": Kind("{service} cannot start on {nodes}", _refuse, is_latent=True),
 }
 
@@ -220,20 +259,32 @@ def single(model: ClusterModel, together: Sequence[Failure]) -> Iterator[Failure
         yield from (Failure(kind, (nodeid,)) for nodeid in nodes)
     yield from (Failure("network", nodes, link=link.number) for link in model.links)
     yield from _of_services(model, "crash", "slow start")
+    followers = {group.label for group in model.simulated if group.beside and not group.optional}
+    yield from (one for one in _of_services(model, "broken") if one.service in followers)
     for kind in ("restart", "pause"):
         yield from (Failure(kind, (nodeid,)) for nodeid in nodes)
-    if model.fence.rpartition("/")[2].startswith(BOARDS):
+    if any(agent.startswith(BOARDS) for agent in model.fence_agents):
         yield from (Failure("power", (nodeid,)) for nodeid in nodes)
     if next(iter(model.options.values())).quorum.device is not None:
         yield Failure("device")
-    if model.fence:
+    if model.fence_agents:
         yield Failure("fence")
+        yield from (Failure("off", (nodeid,)) for nodeid in nodes)
     yield from _of_services(model, "hang", "move", "busy", "slow stop")
     for group in model.simulated:
         units = (model.services.units[number] for number in group.units)
         yield from (Failure("refusal", (unit.nodeid,), group.label) for unit in units)
+    yield from (Failure("carrier", (nodeid,)) for nodeid in nodes if _devices(model, nodeid))
+    for group in (group for group in model.simulated if group.node_checks):
+        hosts = tuple(model.services.units[number].nodeid for number in group.units)
+        for some in dict.fromkeys((*((one,) for one in hosts), hosts)):
+            yield Failure("node check", some, group.label)
+    for group in model.simulated:
+        if any(one.kind is ComponentKind.AGENT for one in model.services.units[group.units[0]].components):
+            yield Failure("failed stop", service=group.label)
     yield Failure("blackout", nodes)
     yield Failure("upgrade", nodes)
+    yield Failure("snapshot", nodes)
 
 
 def _of_services(model: ClusterModel, *kinds: str) -> Iterator[Failure]:

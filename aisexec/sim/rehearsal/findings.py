@@ -52,7 +52,7 @@ class Finding(NamedTuple):
     seconds: float = 0.0
     """The longest time for which a service ran twice."""
     reasons: tuple[str, ...] = ()
-    """The explanation that `aisexec-amf why` gave."""
+    """The explanation that `aisctl service why` gave."""
     tried: tuple[TestedRemedy, ...] = ()
 
     @property

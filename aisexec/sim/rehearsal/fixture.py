@@ -6,18 +6,18 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import Enum
 from typing import Final, cast
 
-from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.amf.admin.why import why
 from aisexec.services.amf.engine import Amf
 from aisexec.services.amf.model import Cluster, Group, Kind, Unit
 from aisexec.services.amf.names import EntityRef
+from aisexec.services.ledger.fence_agents import UNFENCING
 from aisexec.services.quorum import Quorum
 from aisexec.sim.cluster.history import Delivered, Notified, Record
 from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.plans.plan import NetworkProfile
 from aisexec.sim.rehearsal.guard import Behaviour, RehearsedPrograms
-from aisexec.sim.rehearsal.model import ClusterModel
+from aisexec.sim.rehearsal.model import BOARDS, ClusterModel
 from aisexec.sim.rehearsal.qnetd import Qnetd
 from aisexec.sim.rehearsal.timeline import Timeline
 from aisexec.totem.core import State
@@ -72,7 +72,7 @@ class RehearsedCluster(Network):
         }
         for nodeid, node in self.nodes.items():
             node.options = subject.options[nodeid]
-            node.programs_end_timeout = PROGRAMS_END_TIMEOUT
+            node.programs_end_timeout = None
             node.guard = RehearsedPrograms(node, self, components)
             node.machine.programs = node.guard
         if options.quorum.device is not None:
@@ -84,6 +84,8 @@ class RehearsedCluster(Network):
         """For each link whose switches are disconnected, the switch that each node is attached to."""
         self._split_since: dict[int, float] = {}
         self.unreachable_fence_devices: set[int] = set()
+        self.halted: set[int] = set()
+        """The nodes that have died, and that their fence devices report as on until they are fenced."""
         self.fence_fails = False
         self.fence_failed: set[int] = set()
         """The nodes whose latest fence attempt failed."""
@@ -130,6 +132,7 @@ class RehearsedCluster(Network):
     def _serves(self, unit: Unit) -> bool:
         guard = self._guard(unit.nodeid)
         there = not self.nodes[unit.nodeid].paused and not self.is_cut_off(unit.nodeid)
+        there = there and guard.health.dead_links.isdisjoint(one.device for one in unit.components)
         return there and all(guard.works(one.name) for one in unit.components)
 
     def _guard(self, nodeid: int) -> RehearsedPrograms:
@@ -167,7 +170,7 @@ class RehearsedCluster(Network):
         return Cause.PROGRAM
 
     def reasons(self, label: str) -> list[str]:
-        """Return the output of `aisexec-amf why` for a service, from the best-connected running node."""
+        """Return the output of `aisctl service why` for a service, from the best-connected running node."""
         best = [node for node in self.nodes.values() if node.up and not node.paused]
         best.sort(key=lambda node: (self.is_cut_off(node.nodeid), not self._is_quorate(node)))
         for node in best:
@@ -269,19 +272,29 @@ class RehearsedCluster(Network):
         self.nodes[nodeid].resume()
         self.changed()
 
-    def fence(self, nodeid: int, target: str) -> bool:
+    def reaches_fence_device(self, nodeid: int, target: str, agent: str) -> bool:
+        """Return True if a node can use this agent for `target`. Shared storage needs no network."""
+        is_dead_board = (
+            agent.startswith(BOARDS) and self._named(target).nodeid in self.unreachable_fence_devices
+        )
+        return not (self.fence_fails or is_dead_board or (self.is_cut_off(nodeid) and agent not in UNFENCING))
+
+    def fence(self, nodeid: int, target: str, agent: str) -> bool:
         """Fence `target` on behalf of a node. Return False if that fails."""
         node = self._named(target)
-        if self.fence_fails or self.is_cut_off(nodeid) or node.nodeid in self.unreachable_fence_devices:
-            self.fence_failed.add(node.nodeid)
-            return False
-        self.fence_failed.discard(node.nodeid)
-        node.power_off()
-        return True
+        is_fenced = agent != "fence_kdump" and self.reaches_fence_device(nodeid, target, agent)
+        if is_fenced and agent in UNFENCING:
+            is_fenced = node.world.fence_devices.reserve(nodeid, node.nodeid, "off") == 0
+        elif is_fenced:
+            self.halted.discard(node.nodeid)
+            node.power_off()
+        (self.fence_failed.discard if is_fenced else self.fence_failed.add)(node.nodeid)
+        return is_fenced
 
     def is_on(self, target: str) -> bool:
         """Return True if the named node is powered on."""
-        return self._named(target).powered
+        node = self._named(target)
+        return node.powered or node.nodeid in self.halted
 
     def _named(self, name: str) -> Node:
         return self.nodes[next(node.nodeid for node in self.cluster.nodes if node.name == name)]

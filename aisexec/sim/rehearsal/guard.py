@@ -10,8 +10,9 @@ from typing import Final, Protocol
 from aisexec.services.amf.drivers.ocf import NOT_RUNNING
 from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.amf.model import Component, Kind
-from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, read_agent
+from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, UNFENCING
 from aisexec.services.programs import Command, Mount, Mounted, Ran, Started, Stopped
+from aisexec.sim.cluster.fence_devices import FAILED, FENCE_COMPONENTS, Action
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.programs import KILLED, REACTION, SimulatedPrograms
 
@@ -19,10 +20,10 @@ CHECK_TIME: Final = 0.05
 """Seconds that a check takes."""
 FENCE_TIME: Final = 2.0
 """Seconds that fencing a node takes."""
+KDUMP_TIME: Final = 60.0
+"""Seconds for which fence_kdump waits by default. No rehearsed failure leads to a crash dump."""
 REFUSAL_TIME: Final = 0.5
 """Seconds after which a process exits on a node where it cannot run."""
-ENDING_TIME: Final = 10.0
-"""Seconds that the guard allows for an agent's stop action when it stops everything."""
 ADDRESS_TIME: Final = 0.125
 """Seconds that the guard probes whether another host has an address."""
 MOUNT_TIME: Final = 0.2
@@ -54,8 +55,10 @@ class World(Protocol):
     def changed(self) -> None:
         """Re-evaluate which services users can reach."""
 
-    def fence(self, nodeid: int, target: str) -> bool:
+    def fence(self, nodeid: int, target: str, agent: str) -> bool:
         """Fence `target` on behalf of a node. Return False if that node cannot reach the fence device."""
+
+    def reaches_fence_device(self, nodeid: int, target: str, agent: str) -> bool: ...
 
     def is_on(self, target: str) -> bool: ...
 
@@ -129,12 +132,16 @@ class RehearsedPrograms(SimulatedPrograms):
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
         """Simulate a command from amf.conf, an agent's action or a fence command."""
-        if component.startswith("fence="):
-            self._switch(number, command, timeout)
+        if component.startswith(FENCE_COMPONENTS):
+            self._switch(number, component, command, timeout)
+            return
+        if component.startswith("metadata="):  # rehearsed agents have none, so default timeouts apply
+            self._note(number, component, command)
             return
         if component not in self._components:  # the search for strays finds nothing
             super().run(number, component, command, timeout)
             return
+        self._note_stop_timeout(component, command)
         about, argv = self._components[component], command.argv
         behaviour = self._stage.behaviour(component)
         if argv[:1] == ("env",):  # an agent's start or stop
@@ -219,7 +226,8 @@ class RehearsedPrograms(SimulatedPrograms):
         kind = self._components[component].kind if component in self._components else Kind.PROGRAM
         seconds = self._stage.behaviour(component).stop if self.runs(component) and not asked else 0.0
         late = seconds >= timeout
-        if kind is not Kind.AGENT and component in self._hung:
+        is_wedged = self.has_fault("wedged", component) and self.runs(component)
+        if is_wedged if kind is Kind.AGENT else component in self._hung:
             seconds, late = timeout, True
 
         def stopped() -> None:
@@ -255,10 +263,10 @@ class RehearsedPrograms(SimulatedPrograms):
         self._dies = False
 
     def _end_all(self, kept: Container[str] = ()) -> None:
-        """Kill all components at once, except that an agent's stop action takes its usual time."""
+        """Kill all components at once, except that an agent's stop takes its usual time, over retries."""
         for component in reversed([one for one in self._held if one not in kept]):
             about = self._components.get(component)
-            seconds = min(self._stage.behaviour(component).stop, ENDING_TIME)
+            seconds = self._stage.behaviour(component).stop
             if about is None or about.kind is not Kind.AGENT or self._dies or seconds <= REACTION:
                 self._record_end(component)
                 continue
@@ -283,18 +291,25 @@ class RehearsedPrograms(SimulatedPrograms):
 
     # Fencing.
 
-    def _switch(self, number: int, command: Command, timeout: float) -> None:
-        agent = read_agent(command.argv[0]) is not None
-        options = dict(line.partition("=")[::2] for line in command.input.splitlines())
-        target = options.get("nodename", "") if agent else command.argv[-1]
-        action = options.get("action", "") if agent else "off"
+    def _switch(self, number: int, component: str, command: Command, timeout: float) -> None:
+        agent, target, action, options = Action.of(command)
+        stage, here, devices = self._stage, self._machine.nodeid, self._machine.world.fence_devices
+        is_own = component.startswith("unfence=")
+        seconds = FENCE_TIME if action in ("off", "reboot") else CHECK_TIME
+        if agent == "fence_kdump":
+            seconds = float(options["timeout"]) if options.get("timeout", "").isdecimal() else KDUMP_TIME
 
-        def switched() -> None:
-            status = 0
-            if action == "off":
-                status = 0 if self._stage.fence(self._machine.nodeid, target) else 1
-            elif action == "status":
-                status = IS_ON if self._stage.is_on(target) else IS_OFF
-            self._emit(Ran(number, status, False, ""))
+        def perform() -> int:
+            if is_own or (agent in UNFENCING and action == "status"):
+                return devices.reserve(here, devices.nodeid_of(target), action)
+            if action in ("off", "reboot"):
+                return 0 if stage.fence(here, target, agent) else FAILED
+            if not stage.reaches_fence_device(here, target, agent):
+                return FAILED
+            return IS_OFF if action == "status" and not stage.is_on(target) else IS_ON
 
-        self._after(FENCE_TIME if action == "off" else CHECK_TIME, switched)
+        is_late = seconds > timeout
+        self._after(
+            min(seconds, timeout),
+            lambda: self._emit(Ran(number, KILLED if is_late else perform(), is_late, "")),
+        )

@@ -22,7 +22,7 @@ from aisexec.sim.main import begin_worker, interrupts_blocked
 from aisexec.sim.rehearsal.arguments import durations, switches
 from aisexec.sim.rehearsal.files import DUMMY_AMF, File, Files
 from aisexec.sim.rehearsal.model import read
-from aisexec.sim.rehearsal.options import FOUND, INTERRUPTED, OK, USAGE, build_parser
+from aisexec.sim.rehearsal.options import FOUND, INCOMPLETE, INTERRUPTED, OK, USAGE, build_parser
 from aisexec.sim.rehearsal.rehearsal import Rehearsal, Results, Task
 from aisexec.sim.rehearsal.report import data, report
 from aisexec.sim.rehearsal.scenario import Outcome, Run, Scenario, Setting, perform
@@ -43,7 +43,7 @@ class UsageError(Exception):
 def main(argv: Sequence[str] | None = None) -> int:
     arguments = build_parser().parse_args(argv)
     try:
-        return _run(arguments)
+        return rehearse(arguments)
     except UsageError as error:
         print(str(error).rstrip("\n"), file=sys.stderr)
         return USAGE
@@ -55,7 +55,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return FOUND
 
 
-def _run(arguments: argparse.Namespace) -> int:
+def rehearse(arguments: argparse.Namespace) -> int:
+    """Rehearse with the options of build_parser(), and return the exit status. Raise UsageError."""
     for name in filter(None, (arguments.picture, arguments.trace)):
         if name != "-" and not Path(name).absolute().parent.is_dir():
             raise UsageError(f"aisexec-rehearse: {name}: no such directory")
@@ -81,7 +82,9 @@ def _run(arguments: argparse.Namespace) -> int:
     text = json.dumps(data(results, files), indent=2) + "\n" if arguments.json else ""
     sys.stdout.write(text or report(results, files, everything=arguments.all))
     _show(arguments, setting, results)
-    return FOUND if any(finding.size <= 1 for finding in results.findings) else OK
+    if any(finding.size <= 1 for finding in results.findings):
+        return FOUND
+    return INCOMPLETE if results.runs < results.wanted else OK
 
 
 def _files(arguments: argparse.Namespace) -> Files:

@@ -34,6 +34,17 @@ INVENTED: Final = int(ipaddress.IPv4Address("198.18.0.1"))
 KEY: Final = bytes(128)
 """A dummy key; the cluster's real key is never read."""
 
+BOARDS: Final = (
+    "fence_ipmilan",
+    "fence_ilo",
+    "fence_idrac",
+    "fence_drac",
+    "fence_imm",
+    "fence_redfish",
+    "fence_ipmi",
+)
+"""Fence agents that use a management controller inside the machine."""
+
 
 class Address(NamedTuple):
     """A simulated interface address, compatible with LocalAddress."""
@@ -80,8 +91,9 @@ class ClusterModel:
 
     @property
     def simulated(self) -> tuple[Group, ...]:
-        """The services that can be simulated: all but the self-managed ones and their dependants."""
+        """The services that can be simulated: all but the self-managed and disabled ones and their users."""
         groups, out = self.services.groups, {group.number for group in self.self_managed}
+        out |= {group.number for group in groups if not group.enabled}
         while more := {one.number for one in groups if out & {*one.beside, *one.needs}} - out:
             out |= more
         return tuple(group for group in groups if group.number not in out)
@@ -121,9 +133,11 @@ class ClusterModel:
         return next(iter(self.options.values())).quorum.two_node
 
     @property
-    def fence(self) -> str:
-        """The fence command, or "" if none is configured."""
-        return str(self.values.one("amf").value("fence") or "")
+    def fence_agents(self) -> list[str]:
+        """The file names of the fence agents and fence commands."""
+        amf = self.values.one("amf")
+        commands = [amf.value("fence"), *(one.value("agent") for one in amf.all("fence_device"))]
+        return [command.split()[0].rpartition("/")[2] for command in commands if command]
 
 
 def read(files: Files) -> tuple[Loaded, ClusterModel | None]:

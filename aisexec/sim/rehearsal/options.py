@@ -7,7 +7,7 @@ from typing import Final
 
 from aisexec.version import VERSION
 
-OK, FOUND, USAGE, INTERRUPTED = 0, 1, 2, 130
+OK, FOUND, USAGE, INCOMPLETE, INTERRUPTED = 0, 1, 2, 3, 130
 """Exit statuses."""
 
 SECONDS: Final = 55.0
@@ -27,11 +27,12 @@ examples:
   aisexec-rehearse --takes "db start=40s stop=15s"       db is slow to start and stop
   aisexec-rehearse --picture worst.html                  draw the worst case
 
-Without an amf.conf (on a corosync cluster, for example), a dummy service is used. `aisexec-amf import`
+Without an amf.conf (on a corosync cluster, for example), a dummy service is used. `aisctl config import`
 converts a Pacemaker configuration.
 
 exit status: 0 no single failure stops a service permanently or makes it run twice; 1 such a failure was
-found; 2 invalid arguments, or a file has errors; 130 interrupted."""
+found; 2 invalid arguments, or a file has errors; 3 none was found, but the time limit has cut the
+run short; 130 interrupted."""
 
 
 def build_parser() -> argparse.ArgumentParser:

@@ -27,6 +27,7 @@ DEVICE: Final = """\
 device {{
     model: net
     votes: {votes}
+    timeout: 5000
     net {{
         host: HOST
         algorithm: {algorithm}
@@ -78,7 +79,7 @@ class Remedies:
         yield from self._device(finding)
 
     def _fence(self, finding: Finding) -> Iterator[Remedy]:
-        if self._model.fence:
+        if self._model.fence_agents:
             return
         command = "fence: fence_ipmilan username=USER password_script=FILE lanplus=1"
         nodes = [
@@ -170,7 +171,7 @@ class Remedies:
 
     def _program(self, finding: Finding) -> Iterator[Remedy]:
         kinds = {failure.kind for scenario in finding.scenarios for failure in scenario.failures}
-        if "refusal" in kinds:
+        if kinds & {"refusal", "broken"}:
             yield from self._places(finding)
         if "slow start" in kinds:
             yield self._each(finding, "start", START_TIME)

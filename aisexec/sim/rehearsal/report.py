@@ -14,6 +14,7 @@ from aisexec.sim.rehearsal.rehearsal import DowntimeStats, Results
 from aisexec.sim.rehearsal.wording import all_of, headline, reason, seconds, when
 
 WIDTH: Final = 100
+UNKNOWN: Final = "unknown"
 TWO: Final = 2
 MORE_TIME: Final = 300
 ENDS: Final = (Problem.DOWN, Problem.NEVER, Problem.RESET)
@@ -34,8 +35,12 @@ def report(results: Results, files: Files, *, everything: bool = False) -> str:
     if self_managed := results.model.self_managed:
         who = listed([one.label for one in self_managed])
         lines[-1:-1] = [f"Not simulated, because their programs control their own roles: {who}."]
-    if users := [one.label for one in results.model.left_out if one not in self_managed]:
+    if disabled := [one.label for one in results.model.left_out if not one.enabled]:
+        lines[-1:-1] = [f"Not simulated, because they are disabled: {listed(disabled)}."]
+    if users := [one.label for one in results.model.left_out if one.enabled and one not in self_managed]:
         lines[-1:-1] = [f"Not simulated, because they depend on those: {listed(users)}."]
+    if results.runs < results.wanted:
+        lines[-1:-1] = ["INCOMPLETE: the scenarios that were skipped may cause longer or permanent outages."]
     lines += _table(results)
     if everything:
         lines += _alone(results)
@@ -62,13 +67,17 @@ def report(results: Results, files: Files, *, everything: bool = False) -> str:
 def _table(results: Results) -> Iterator[str]:
     """Yield the table of each service's median downtime, worst downtime and permanent outages."""
     rows = [("SERVICE", "DOWNTIME", "WORST CASE", "PERMANENT OUTAGE")]
+    is_complete = results.runs == results.wanted
     for times in results.times:
-        worst = (
-            f"{seconds(times.worst)}, when {all_of(times.scenario.failures, results.model.names)}"
-            if times.scenario
-            else "0 s"
-        )
-        rows.append((times.service, seconds(times.median_downtime), worst, _smallest(results, times)))
+        typical, worst = seconds(times.median_downtime), "0 s"
+        if times.scenario:
+            failures = all_of(times.scenario.failures, results.model.names)
+            worst = f"{'' if is_complete else 'at least '}{seconds(times.worst)}, when {failures}"
+        elif not is_complete:
+            worst = UNKNOWN
+        if not (is_complete or times.median_downtime):
+            typical = UNKNOWN
+        rows.append((times.service, typical, worst, _smallest(results, times)))
     widths = [max(len(row[place]) for row in rows) for place in range(3)]
     for row in rows:
         if sum(widths) + len(row[3]) + 6 <= WIDTH:
@@ -92,7 +101,7 @@ def _smallest(results: Results, times: DowntimeStats) -> str:
     """Describe the smallest set of failures that stops the service permanently."""
     ending = [one for one in results.findings if times.service in one.services and one.problem in ENDS]
     if not ending:
-        return "none found"
+        return "none found" if results.runs == results.wanted else UNKNOWN
     scenarios = min(ending, key=lambda one: one.size).scenarios
     smallest = min(scenarios, key=lambda one: len(one.failures))
     what = all_of(smallest.failures, results.model.names)
@@ -108,7 +117,7 @@ def _finding(finding: Finding, results: Results, files: Files, *, everything: bo
     for place, tried in enumerate(finding.tried[: None if everything else 1]):
         yield from _remedy(tried, files, "alternative fix" if place else "fix")
     if everything:
-        yield from (f"  aisexec-amf would say: {line}" for line in finding.reasons)
+        yield from (f"  aisctl service why would say: {line}" for line in finding.reasons)
 
 
 def _remedy(tried: TestedRemedy, files: Files, word: str) -> Iterator[str]:
@@ -150,6 +159,7 @@ def data(results: Results, files: Files) -> dict[str, Any]:
         "left_out": [one.label for one in results.model.left_out],
         "runs": results.runs,
         "runs_wanted": results.wanted,
+        "complete": results.runs == results.wanted,
         "services": [
             {
                 "name": one.service,

@@ -6,6 +6,8 @@ import random
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from aisexec.services.amf.drivers.ocf import STOP_TIMEOUT
+from aisexec.services.amf.model import Kind
 from aisexec.sim.cluster.run import Result
 from aisexec.sim.plans.plan import Plan
 from aisexec.sim.rehearsal.failures import KINDS, Failure, step_of
@@ -100,7 +102,10 @@ class Run:
 
     @property
     def _recovery_timeout(self) -> float:
-        return RECOVERY_TIMEOUT + LEASES * self.model.lease
+        units = self.model.services.units
+        agents = ([one for one in unit.components if one.kind is Kind.AGENT] for unit in units)
+        stops = (sum(one.times.terminate or STOP_TIMEOUT for one in listed) for listed in agents)
+        return RECOVERY_TIMEOUT + LEASES * self.model.lease + max(stops, default=0.0)
 
     def outcome(self) -> Outcome:
         """Run the scenario and return its outcome."""

@@ -97,6 +97,9 @@ WHY: Final = {
 OF_PROGRAMS: Final = {
     "slow start": "its start timeout in amf.conf is too short",
     "hang": "it has no health check",
+    "broken": "no other node can run it together with the services that it is tied to",
+    "carrier": "no other node with a link is allowed to run it",
+    "node check": "a node check with if_all_fail = stop fails on all its nodes",
     "refusal": "no other node is allowed to run it",
 }
 """The reason why a program does not run, by kind of failure."""

@@ -50,6 +50,8 @@ class SimulatedService:
     """Return True if calls may rightly stay unanswered at the end of the run, for lack of quorum."""
     checkers: tuple[Callable[[History], None], ...] = ()
     mutations: Mapping[str, Mutation] = field(default_factory=dict)
+    keeps_for_absent_node: Callable[[History], bool] = lambda history: False
+    """Return True if the state of a node that is down at the end has to stay until an operator acts."""
     configure: Callable[[ExecutiveOptions, Sequence[int]], ExecutiveOptions] = lambda options, nodes: options
     """Adjust the nodes' options for runs that include clients of this service."""
     keys: Callable[[int], Mapping[str, Value]] = lambda seed: {}

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import snapshots_of
-from aisexec.sim.checkers.index import name
+from aisexec.sim.checkers.calls import ring_of, snapshots_of
+from aisexec.sim.checkers.index import Ring, name
 from aisexec.sim.cluster.history import History, Snapshot, Violation
-from aisexec.totem.types import RingId
 
 PROPERTY = "failover agreement"
 
@@ -15,11 +14,11 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     moments = ("in step", "rest") if history.settled_at is not None else ("in step",)
-    first: dict[tuple[RingId, str, int], Snapshot] = {}
+    first: dict[tuple[Ring, str, int], Snapshot] = {}
     for record in snapshots_of(history, "amf", *moments):
         if not record.content.digest:
             continue
-        other = first.setdefault((record.ring, record.moment, record.content.digest), record)
+        other = first.setdefault((ring_of(history, record), record.moment, record.content.digest), record)
         if (
             record.content.present == other.content.present
             and record.content.entries != other.content.entries

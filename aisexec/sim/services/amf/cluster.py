@@ -7,13 +7,16 @@ from dataclasses import replace
 
 from aisexec.services.amf.model import (
     ALL,
+    Alert,
     Check,
     Cluster,
     Component,
     Group,
+    Hook,
     Instance,
     Kind,
     Node,
+    NodeCheck,
     Part,
     Recovery,
     Redundancy,
@@ -22,6 +25,15 @@ from aisexec.services.amf.model import (
 )
 from aisexec.services.options import ExecutiveOptions
 from aisexec.sim.cluster.programs import SA_AWARE_COMMAND
+from aisexec.sim.services.amf.placed_editions import (
+    FOLLOWER,
+    HOSTS,
+    LEADER,
+    PLACED,
+    SEPARATED,
+    with_hosts,
+    with_rules,
+)
 
 HEALTHCHECK = Check("alive", period=0.5, duration=0.2)
 
@@ -52,13 +64,24 @@ timeouts of `four` are longer than a run.
 EDITED = ("six", "seven")
 """The names of an extra service that only some editions of amf.conf contain."""
 
-EDITIONS = {
+EXTRAS = {
     "first": None,
     "added": (EDITED[0], "/bin/program"),
     "changed": (EDITED[0], "/bin/other"),
     "renamed": (EDITED[1], "/bin/program"),
 }
-"""The editions of amf.conf, with the name and command of the extra service in each."""
+"""The editions of amf.conf that differ in an extra service, with its name and command in each."""
+
+CHECKED = "checked"
+"""The edition in which the extra service has NODE_CHECK."""
+
+NODE_CHECK = NodeCheck("gateway", ("/bin/ping",), period=0.3, fall=2, rise=2)
+VIRTUAL_IP = "192.0.2.1/24"
+
+ALERTING = "alerting"
+"""The edition with an alert, and with a hook for the first service."""
+
+EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING)
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -80,7 +103,7 @@ LONG = Times(instantiate=2.0, terminate=0.5, set_role=1000.0, remove_role=1000.0
 def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptions:
     """Return the options with the first edition of amf.conf for these nodes."""
     listed = tuple(Node(f"node{nodeid}", nodeid) for nodeid in nodes)
-    address = Component("address", Kind.ADDRESS, address="192.0.2.1/24")
+    address = Component("address", Kind.ADDRESS, address=VIRTUAL_IP)
     program = Component("program", Kind.PROGRAM, instantiate=("/bin/program",))
     checked = replace(program, check=Check("check", ("/bin/check",), period=0.5, duration=0.2))
     cluster = Cluster(digest=1, startup=1.0, nodes=listed)
@@ -108,8 +131,21 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
 
 def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> ExecutiveOptions:
     """Return the options with the given edition of amf.conf."""
-    cluster = replace(configure(options, nodes).amf, digest=1 + list(EDITIONS).index(edition))
-    if (more := EDITIONS[edition]) is not None:
+    cluster = replace(configure(options, nodes).amf, digest=1 + EDITIONS.index(edition))
+    if edition in (PLACED, HOSTS):
+        program = Component("program", Kind.PROGRAM, instantiate=("/bin/program",))
+        for name in (*SEPARATED, LEADER, FOLLOWER):
+            cluster = with_service(cluster, name, cluster.nodes, (program,))
+        cluster = with_rules(with_hosts(cluster) if edition == HOSTS else cluster)
+    elif edition == ALERTING:
+        first = replace(cluster.groups[0], hooks=(Hook(None, ("/bin/hook",), timeout=1.0),))
+        alert = Alert("page", ("/bin/page",), timeout=1.0)
+        cluster = replace(cluster, groups=(first, *cluster.groups[1:]), alerts=(alert,))
+    elif edition == CHECKED:
+        cluster = replace(edited(options, nodes, "added").amf, digest=cluster.digest)
+        last = replace(cluster.groups[-1], node_checks=(NODE_CHECK,))
+        cluster = replace(cluster, groups=(*cluster.groups[:-1], last))
+    elif (more := EXTRAS[edition]) is not None:
         program = Component("program", Kind.PROGRAM, instantiate=(more[1],))
         cluster = with_service(cluster, more[0], cluster.nodes, (program,))
     return replace(options, amf=cluster)
@@ -149,7 +185,7 @@ def with_service(
     model = Redundancy.TWO_N if copies == 1 else Redundancy.N_WAY_ACTIVE
     places = tuple(unit.number for unit in units)
     group = Group(number, f"safSg={name},safApp={name}", name, model, places, (number,), copies)
-    standby = len(nodes) - 1 if name in REPLICATED else group.standby
+    standby = len(nodes) - 1 if any(one.standby for one in components) else group.standby
     group = replace(group, beside=uses, needs=uses, standby=standby)
     parts = tuple(Part(f"safCsi={one.name},safSi={name},safApp={name}", one.name) for one in components)
     instance = Instance(number, f"safSi={name},safApp={name}", name, number, parts, active=copies)

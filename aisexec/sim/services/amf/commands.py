@@ -27,6 +27,9 @@ EFFECTS: Final = {
 }
 """For each operation, the setting that it changes and the value that it gives it."""
 
+NEUTRAL: Final = ("gone", "restart", "si_swap")
+"""The operations that change no setting."""
+
 ENTITY: Final = re.compile(r"cluster|(\w+/)?node\d+|safSi=\w+,safApp=\w+")
 """The names under which snapshots list entities."""
 
@@ -38,6 +41,7 @@ def check(history: History) -> None:
     if history.corrupted or history.settled_at is None or not history.has_exclusive_takeover:
         return
     calls = [call for program in programs(history, "amf") for call in program.calls.values()]
+    _check_commanded(history, [call for call in calls if call.request == "amf.order"])
     orders = [call for call in calls if call.request == "amf.order" and call.about[0] in EFFECTS]
     orders = [call for call in orders if call.done or call.answer is None or _is_pending(call)]
     if not must_have_quorum(history) or not all(ENTITY.fullmatch(call.about[1]) for call in orders):
@@ -55,6 +59,21 @@ def check(history: History) -> None:
                     f" {call.until:.6f}, but it is not in force on {name(record.incarnation)} at the end"
                 )
                 raise Violation(PROPERTY, text, (call.called, record))
+
+
+def _check_commanded(history: History, orders: list[Call]) -> None:
+    """Check that an operator has asked for each setting, because other checkers accept it as an excuse."""
+    orders = [call for call in orders if call.about[0] not in NEUTRAL]
+    if not all(call.about[0] in EFFECTS and ENTITY.fullmatch(call.about[1]) for call in orders):
+        return
+    asked = {(EFFECTS[call.about[0]], call.about[1]) for call in orders}
+    for record in snapshots_of(history, "amf", "rest"):
+        for setting, entity in sorted(record.content.settings):
+            if ((setting, True), entity) not in asked:
+                text = (
+                    f"{name(record.incarnation)} has the setting {setting!r} for {entity} without a command"
+                )
+                raise Violation(PROPERTY, text, (record,))
 
 
 def _is_pending(call: Call) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from aisexec.icmap import Value, text
+from aisexec.services.ledger.fence_topology import DEVICE_PREFIX
 from aisexec.sim.cluster.history import Ended, History, Notified, Regular, Snapshot, Started, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE
 
@@ -17,13 +18,31 @@ PROPERTY = "failover fences"
 NODES = 16
 """The number of nodes that get a fence device."""
 
+AGENTS = {
+    "crash": "fence_kdump",
+    "pdu_a": "fence_sim supply=a",
+    "pdu_b": "fence_sim supply=b",
+    "disk": "fence_scsi",
+}
+LEVELS = "crash, pdu_a + pdu_b + disk, default"
+"""The topology of a fifth of the seeds with fencing."""
+
 
 def keys(seed: int) -> Mapping[str, Value]:
     """Return the cmap keys that configure a fence agent, for every third seed."""
     if seed % 3:
         return {}
     fence_devices = {f"nodelist.node.{place}.fence": text(f"plug={place}") for place in range(NODES)}
-    return {"amf.fence": text("fence_sim"), **fence_devices}
+    levels = device_keys(AGENTS, LEVELS) if seed % 30 in (15, 18) else {}
+    return {"amf.fence": text("fence_sim"), **fence_devices, **levels}
+
+
+def device_keys(agents: Mapping[str, str], levels: str) -> dict[str, Value]:
+    """Return the cmap keys for fence devices, given by name, that serve all nodes in these levels."""
+    found = {"amf.fence_levels": text(levels)}
+    for place, (name, agent) in enumerate(agents.items()):
+        found |= {f"{DEVICE_PREFIX}{place}.name": text(name), f"{DEVICE_PREFIX}{place}.agent": text(agent)}
+    return found
 
 
 def _same(one: Notified, other: Notified) -> bool:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from aisexec.services.alerts.engine import Alerts
+from aisexec.services.alerts.history import AlertHistory
+from aisexec.services.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.amf.cluster.sync import TableSync
 from aisexec.services.amf.cluster.takeover import Takeover
 from aisexec.services.amf.drivers import csi_assignments
@@ -12,18 +15,24 @@ from aisexec.services.amf.drivers.csi_assignments import CsiAssignments
 from aisexec.services.amf.drivers.dispatcher import Steps
 from aisexec.services.amf.drivers.environment import Mode
 from aisexec.services.amf.drivers.mount import MountDriver
+from aisexec.services.amf.drivers.serial_actions import SerialActions
 from aisexec.services.amf.engine import Amf
+from aisexec.services.amf.health import service as health
 from aisexec.services.amf.messages import AmfMessage, UnitFailed
-from aisexec.services.amf.model import Component, Group
+from aisexec.services.amf.model import Component, Group, Unit
 from aisexec.services.amf.runner.local_units import LocalUnits
 from aisexec.services.amf.runner.unit import UnitRunner
 from aisexec.services.amf.runner.unit_reports import UnitReporter
 from aisexec.services.amf.runner.unit_state import LocalUnit
 from aisexec.services.amf.runner.unit_steps import UnitSteps
-from aisexec.services.amf.table import reload
+from aisexec.services.amf.table import fitness, preferences, reload, scheduler
+from aisexec.services.amf.table.replica_record import ReplicaRecord
 from aisexec.services.amf.table.state import Table
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.fence_topology import Topology
 from aisexec.services.ledger.fencing import FenceConfig
+from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.sim.plans.ledger_faults import keeps_nothing, no_lease
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.amf import HaState
@@ -93,6 +102,17 @@ def _amf_fence_not_awaited() -> Patches:
     return [(FenceConfig, "is_required", False)]
 
 
+@mutation("amf-one-supply", "a fence level succeeds with its first device", "one active")
+def _amf_one_supply() -> Patches:
+    levels = Topology.levels
+    return [(Topology, "levels", lambda self, target: [level[:1] for level in levels(self, target)])]
+
+
+@mutation("amf-not-unfenced", "services start on a node that has not unfenced itself", "failover unfences")
+def _amf_not_unfenced() -> Patches:
+    return [(Unfencing, "configure", lambda self, here: None)]
+
+
 @mutation("amf-lets-go", "with two_node, a node stops its services when its peer is lost", "failover keeps")
 def _amf_lets_go() -> Patches:
     return keeps_nothing()
@@ -140,6 +160,16 @@ def _amf_after_ignored() -> Patches:
     return [(Table, "missing_dependencies", lambda self, group: []), (LocalUnit, "lacks_dependency", False)]
 
 
+@mutation("amf-fitness-ignored", "a service stays on a node that has lost its link", "failover fitness")
+def _amf_fitness_ignored() -> Patches:
+    return [(fitness, "avoided_units", lambda table, group, choice: set())]
+
+
+@mutation("amf-actions-at-once", "an agent's action does not wait for the previous one", "agent actions")
+def _amf_actions_at_once() -> Patches:
+    return [(SerialActions, "_submit", lambda self, queue, request: request.send())]
+
+
 @mutation("amf-any-replica", "the first replica is promoted whatever its score", "failover replicas")
 def _amf_any_replica() -> Patches:
     scores = Table.scores
@@ -149,3 +179,70 @@ def _amf_any_replica() -> Patches:
         return found and dict.fromkeys(found, 0)
 
     return [(Table, "scores", equal)]
+
+
+@mutation("amf-apart-not-awaited", "a service starts while its opposite is stopping", "failover placement")
+def _amf_apart_not_awaited() -> Patches:
+    return [
+        (scheduler, "_may_meet_excluded", lambda table, unit: False),
+        (LocalUnit, "waits_for_excluded", False),
+    ]
+
+
+@mutation("amf-failures-forgotten", "a leader returns to where its follower failed", "failover placement")
+def _amf_failures_forgotten() -> Patches:
+    def own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
+        return next(table.own_obstacles(unit), "")
+
+    return [(preferences, "_own_problem", own_problem)]
+
+
+@mutation("amf-stale-replica", "a replica is promoted whatever it has missed", "failover data")
+def _amf_stale_replica() -> Patches:
+    return [(Table, "guards_replicas", lambda self, group: False)]
+
+
+@mutation("amf-current-held-stale", "a replica that follows is recorded as stale", "failover repairs")
+def _amf_current_held_stale() -> Patches:
+    advanced = ReplicaRecord.advanced
+    return [(ReplicaRecord, "advanced", lambda self, primary, followers: advanced(self, primary, {primary}))]
+
+
+@mutation("amf-never-certain", "a ring with an absent node never trusts its record", "failover repairs")
+def _amf_never_certain() -> Patches:
+    return [(Table, "is_record_certain", lambda self, group: self.nodes_of(group) <= self.present)]
+
+
+@mutation("amf-stop-not-awaited", "a takeover does not wait for a lost node's agents", "failover replicas")
+def _amf_stop_not_awaited() -> Patches:
+    return [(Ledger, "stop_time", lambda self, nodeid: 0.0)]
+
+
+@mutation("amf-watchdog-always-fed", "a node feeds its watchdog without a lease", "failover replicas")
+def _amf_watchdog_always_fed() -> Patches:
+    return [(SelfFencing, "_objection", lambda self: "")]
+
+
+@mutation("amf-running-is-healthy", "every service that has been started counts as healthy", "true status")
+def _amf_running_is_healthy() -> Patches:
+    return [(health._Service, rule, lambda *_: None) for rule in ("_broken", "_unprotected")]
+
+
+@mutation("amf-minority-knows", "a node without quorum judges services by its own table", "true status")
+def _amf_minority_knows() -> Patches:
+    return [(health._Service, rule, lambda self: None) for rule in ("_out_of_sight", "_on_lost_node")]
+
+
+@mutation("alert-every-node", "every member reports what it notices", "alerts once")
+def _alert_every_node() -> Patches:
+    return [(Alerts, "_is_sender", True), (Alerts, "_publish", lambda self, entry: self.history.apply(entry))]
+
+
+@mutation("alert-finish-forgotten", "a finished alert stays pending, and is taken over", "alerts once")
+def _alert_finish_forgotten() -> Patches:
+    return [(AlertHistory, "_finish", lambda self, event_id, destination, is_delivered: None)]
+
+
+@mutation("alert-not-taken-over", "an alert is lost with its sender", "alerts once")
+def _alert_not_taken_over() -> Patches:
+    return [(Alerts, "_take_over", lambda self: None)]

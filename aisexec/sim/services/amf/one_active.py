@@ -7,9 +7,12 @@ from math import inf
 
 from aisexec.sim.checkers.one_holder import Holding, judge
 from aisexec.sim.cluster.history import History, Notified
-from aisexec.sim.services.amf.cluster import EDITED, ON_ONE
+from aisexec.sim.services.amf.cluster import EDITED, ON_ONE, REPLICA, REPLICATED
+from aisexec.sim.services.amf.placed_editions import FOLLOWER, LEADER, SEPARATED
 
 PROPERTY = "one active"
+
+BEGINS, ENDS = ("runs", "thawed"), ("ended", "frozen")
 
 
 def check(history: History) -> None:
@@ -20,15 +23,17 @@ def check(history: History) -> None:
 def _holdings(history: History) -> Iterator[Holding]:
     running: dict[str, Holding] = {}
     for record in history.records:
-        if not isinstance(record, Notified) or record.event not in ("runs", "ended") or record.pid:
+        if not isinstance(record, Notified) or record.event not in (*BEGINS, *ENDS) or record.pid:
             continue
         name = record.content[0]
         component, service = name.partition(",")[0], name.rpartition("=")[2]
-        if service not in (*ON_ONE, *EDITED):
+        if service not in (*ON_ONE, *EDITED, *SEPARATED, *REPLICATED, LEADER, FOLLOWER):
+            continue
+        if component == f"safComp={REPLICA.name}":  # it runs everywhere, and promoted.py checks its role
             continue
         if (before := running.pop(name, None)) is not None:
-            yield before._replace(until=record.at if record.event == "ended" else inf)
-        if record.event == "runs":
+            yield before._replace(until=record.at if record.event in ENDS else inf)
+        if record.event in BEGINS:
             what = f"{component} of {' or '.join(EDITED) if service in EDITED else service}"
             who = f"node {record.incarnation[0]}"
             running[name] = Holding(what, who, record, record.at, inf, (record,), is_guarded=True)

@@ -12,7 +12,7 @@ from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.cluster.programs import KILLED, SimulatedPrograms
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
-from aisexec.sim.services.amf.cluster import HEALTHCHECK, MEMBERS, STEPS
+from aisexec.sim.services.amf.cluster import EDITED, HEALTHCHECK, MEMBERS, NODE_CHECK, STEPS, USED, VIRTUAL_IP
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import (
@@ -49,6 +49,10 @@ class AmfProgram(Caller):
         "ill": "NODE PID SERVICE TIME: for TIME, its checks fail here",
         "busy": "NODE PID SERVICE TIME: for TIME, its file system cannot be unmounted here",
         "stuck": "NODE PID SERVICE TIME: for TIME, its processes cannot be stopped here",
+        "unfit": "NODE PID SERVICE: pull the link of `one` here, or fail the node check of `six`",
+        "fit": "NODE PID SERVICE: undo `unfit`",
+        "slow": "NODE PID SERVICE TIME: for TIME, its agent needs its whole stop timeout when the lease ends",
+        "wedged": "NODE PID SERVICE TIME: for TIME, its agent fails to stop here when the lease ends",
         "register": "NODE PID: register as this node's component of group `members`",
         "unregister": "NODE PID: unregister that component",
         "report": "NODE PID: report an error of that component",
@@ -230,6 +234,22 @@ class AmfProgram(Caller):
     def want_fail(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("fail", service, float(time))
 
+    def want_unfit(self, service: str) -> None:
+        self._set_fitness(service, is_fit=False)
+
+    def want_fit(self, service: str) -> None:
+        self._set_fitness(service, is_fit=True)
+
+    def _set_fitness(self, service: str, *, is_fit: bool) -> None:
+        health = self._programs.health
+        if service == USED:
+            health.set_carrier(VIRTUAL_IP, is_up=is_fit)
+        elif service == EDITED[0]:
+            health.failing = set() if is_fit else {NODE_CHECK.name}
+        else:
+            return
+        self._programs.record_role("fit" if is_fit else "unfit", service)
+
     def want_ill(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("ill", service, float(time))
 
@@ -238,6 +258,12 @@ class AmfProgram(Caller):
 
     def want_stuck(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("stuck", service, float(time))
+
+    def want_slow(self, service: str, time: str) -> None:
+        self._programs.inject("slow", service, float(time))
+
+    def want_wedged(self, service: str, time: str) -> None:
+        self._programs.inject("wedged", service, float(time))
 
     def want_watch(self, time: str) -> None:
         """Do nothing. The step only extends the run by `time` seconds."""

@@ -26,6 +26,8 @@ class _Replica:
         """The score and the time when it was set, or None if the replica is stopped or has set none."""
         self.ring: tuple[tuple[int, ...], float] = (), 0.0
         """The members of the node's ring, and the time when it formed."""
+        self.is_current = False
+        """True if the replica certainly followed the last primary. Any other may be skipped as stale."""
 
 
 def check(history: History) -> None:
@@ -34,7 +36,8 @@ def check(history: History) -> None:
         return
     replicas: dict[int, _Replica] = {}
     promoted: dict[str, Notified] = {}
-    ordered = False
+    ordered = has_had_primary = False
+    known_time = KNOWN_TIME + HOPS * history.jitter
     last: Incarnation | None = None
     """The incarnation of the node that was promoted last, or was about to be."""
     for record in history.records:
@@ -56,6 +59,7 @@ def check(history: History) -> None:
                 replicas.setdefault(record.incarnation[0], _Replica()).score = None
             elif record.event == "demoted":
                 promoted.pop(service, None)
+                _note_followers(record, replicas, known_time)
             else:
                 _check_one(service, record, promoted.get(service))
                 promoted[service] = record
@@ -64,8 +68,17 @@ def check(history: History) -> None:
                     last is not None and last[0] == record.incarnation[0] and last != record.incarnation
                 )
                 if not (ordered or sync_periods):
-                    _check_best(record, replicas, KNOWN_TIME + HOPS * history.jitter)
-                last = record.incarnation
+                    here = replicas.setdefault(record.incarnation[0], _Replica())
+                    others = {n: one for n, one in replicas.items() if one.is_current or not has_had_primary}
+                    _check_best(record, here, others, known_time)
+                last, has_had_primary = record.incarnation, True
+
+
+def _note_followers(demotion: Notified, replicas: dict[int, _Replica], known_time: float) -> None:
+    members, formed = replicas.setdefault(demotion.incarnation[0], _Replica()).ring
+    for nodeid, one in replicas.items():
+        since = max(formed, one.ring[1], one.score[1]) if one.score is not None else demotion.at
+        one.is_current = nodeid in members and demotion.at - since > known_time
 
 
 def _is_best(nodeid: int, replicas: dict[int, _Replica]) -> bool:
@@ -81,8 +94,7 @@ def _check_one(service: str, record: Notified, other: Notified | None) -> None:
         raise Violation(PROPERTY, text, (other, record))
 
 
-def _check_best(record: Notified, replicas: dict[int, _Replica], known_time: float) -> None:
-    here = replicas.setdefault(record.incarnation[0], _Replica())
+def _check_best(record: Notified, here: _Replica, replicas: dict[int, _Replica], known_time: float) -> None:
     members, since = here.ring
     if here.score is None or record.at - since < known_time:
         return

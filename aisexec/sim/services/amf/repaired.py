@@ -8,6 +8,7 @@ from aisexec.sim.checkers.index import name
 from aisexec.sim.checkers.standing import must_serve
 from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE, REPLICATED, SA_AWARE
+from aisexec.sim.services.amf.promotable import Replicas
 
 PROPERTY = "failover repairs"
 
@@ -20,7 +21,10 @@ def check(history: History) -> None:
     if history.corrupted or history.settled_at is None:
         return
     is_due, servers = must_serve(history), set(history.alive) - history.corosync
-    for record in snapshots_of(history, "amf", "rest"):
+    records = snapshots_of(history, "amf", "rest")
+    if is_due and records and not any(record.content.digest for record in records):
+        raise _violation(records[0], "no node accepts the cluster's definitions")
+    for record in records:
         content = record.content
         # A node with other definitions keeps no table. The other nodes' tables show what runs.
         if not content.digest or not (is_due or content.may_assign):
@@ -32,10 +36,20 @@ def check(history: History) -> None:
                 raise _violation(record, f"{service!r} has no active unit")
         for service in sorted({*SA_AWARE, *REPLICATED} - exempt):
             usable = content.usable.get(service, 0) - content.locked.get(service, 0)
-            if usable and not content.active[service]:
+            if usable and not content.active[service] and not _lacks_data(history, record, service, usable):
                 raise _violation(record, f"{service!r} has no active unit")
             if usable > 1 and not content.standby[service]:
                 raise _violation(record, f"{service!r} has {usable} usable units but no standby")
+
+
+def _lacks_data(history: History, record: Snapshot, service: str, usable: int) -> bool:
+    """Return True if the node claims to have no current replica to promote, and the history allows that."""
+    if service not in record.content.without_data:
+        return False
+    replicas = Replicas(history, service)
+    # A replica that still runs although its unit has failed or is locked may be the only current one.
+    are_usable = len(replicas.running.keys() & history.alive) <= usable
+    return not (must_serve(history) and are_usable and replicas.must_have_primary())
 
 
 def _violation(record: Snapshot, what: str) -> Violation:

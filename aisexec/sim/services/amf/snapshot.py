@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
 from aisexec.services.amf.codec import snapshot
 from aisexec.services.amf.engine import Amf
+from aisexec.services.amf.health.service import service_health
 from aisexec.services.amf.messages import EntryKind, SnapshotEntry
-from aisexec.services.amf.model import Instance, Unit
+from aisexec.services.amf.model import Group, Instance, Unit
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.amf.table.state import Table
+from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
 
 
@@ -41,12 +44,21 @@ class AmfSnapshot(NamedTuple):
     """The services that are locked as a whole, or that have a unit on a node in maintenance."""
     locked: Mapping[str, int] = MappingProxyType({})
     """The number of units of each service that would be usable if they or their nodes were not locked."""
+    without_data: frozenset[str] = frozenset()
+    """The replicated services for which the node claims to have no current replica. See promotable.py."""
+    follows_fitness: bool = False
+    """True if all members are of a release that moves services off unfit nodes."""
+    quorate: bool = True
+    """The quorum provider's verdict, or True without one. A ring can gain quorum after it has formed."""
+    health: tuple[ServiceHealth, ...] = ()
+    """What the node reports about each service, or last reported before it noticed that its ring broke."""
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
     """Return the snapshot of an engine's state."""
     table, cluster = engine.table, engine.table.cluster
     entries = (entry for entry in snapshot(table) if entry.kind not in (EntryKind.HANDOVER, EntryKind.EVENT))
+    view = replace(engine.health.view(), is_synchronised=engine.status.synchronised)
     known = tuple(entry._replace(since=0) for entry in entries)
     return AmfSnapshot(
         known,
@@ -73,7 +85,21 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
             group.label: sum(_is_locked(table, cluster.units[number]) for number in group.units)
             for group in cluster.groups
         },
+        without_data=frozenset(group.label for group in cluster.groups if _lacks_data(table, group)),
+        follows_fitness=table.all_are_current,
+        quorate=engine.context.quorate or not engine.context.options.votequorum,
+        health=tuple(service_health(view, instance) for instance in cluster.instances),
     )
+
+
+def _lacks_data(table: Table, group: Group) -> bool:
+    if not table.guards_replicas(group):
+        return False
+    if not table.is_record_certain(group):
+        return not table.nodes_of(group) <= table.present
+    current = table.replica_record(group).current
+    units = (table.cluster.units[number] for number in group.units)
+    return not any(unit.nodeid in current and table.is_in_service(unit) for unit in units)
 
 
 def _settings(table: Table) -> Iterator[tuple[str, str]]:
@@ -81,9 +107,11 @@ def _settings(table: Table) -> Iterator[tuple[str, str]]:
     for entity, number in table.admin:
         if entity is Entity.INSTANCE:
             yield "locked", cluster.instances[number].name
+        elif entity is Entity.GROUP:
+            yield "locked", cluster.groups[number].name
         elif entity is Entity.UNIT:
             unit = cluster.units[number]
-            yield "locked", f"{cluster.groups[unit.group].label}/{unit.node}"
+            yield "locked", f"{cluster.groups[unit.group].label}/{unit.node.replace('host', 'node')}"
         elif entity in (Entity.CLUSTER, Entity.NODE):
             yield "locked", f"node{number}" if entity is Entity.NODE else "cluster"
     for nodeid in table.maintenance:

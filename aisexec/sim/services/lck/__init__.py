@@ -1,5 +1,6 @@
 """Clients, workload, checkers and mutations for simulating the lock service."""
 
+from aisexec.sim.checkers.standing import lacks_required_fence
 from aisexec.sim.services.lck import exclusion, holders, jobs_once, keeps, numbers, orphans, progress
 from aisexec.sim.services.lck.mutations import MUTATIONS
 from aisexec.sim.services.lck.program import LckProgram
@@ -26,4 +27,5 @@ LCK = SimulatedService(
     ),
     mutations=MUTATIONS,
     draw_scenarios=draw_scenarios,
+    keeps_for_absent_node=lambda history: lacks_required_fence(history, history.alive),
 )

@@ -1,4 +1,4 @@
-"""Simulates a cron job: the calls that `aisexec-lck run --no-wait` makes to the lock and checkpoint services.
+"""Simulates a cron job: the calls that `aisctl lock run --no-wait` makes to the lock and checkpoint services.
 """
 
 from __future__ import annotations

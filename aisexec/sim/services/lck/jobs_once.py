@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from aisexec.sim.checkers.calls import ClientHistory, programs
 from aisexec.sim.checkers.index import index, name
-from aisexec.sim.checkers.standing import is_majority, may_take_over
+from aisexec.sim.checkers.standing import is_majority, may_take_over, takeover_wait
 from aisexec.sim.cluster.history import History, Notified, Violation
 from aisexec.sim.services.lck.grants import grants
 
 PROPERTY = "jobs once"
-
-FENCING_TIME = 15.0
-"""Seconds that are allowed for fencing a node, including the delay in a fence race."""
 
 
 def check(history: History) -> None:
@@ -43,7 +40,7 @@ def _had_to_run(history: History, program: ClientHistory, skipped: Notified) -> 
         return False
     if history.votes is not None and history.votes.device and not is_majority(history, tenure.members):
         return False  # the device may have withdrawn its vote
-    wait = history.takeover_time + 1 + FENCING_TIME * history.requires_fence
+    wait = takeover_wait(history)
     if began < tenure.verdict.at + wait or tenure.left_at < skipped.at + history.takeover_time:
         return False
     resources = {call.about[1] for call in program.calls.values()}

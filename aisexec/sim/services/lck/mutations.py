@@ -9,7 +9,8 @@ from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
-from aisexec.services.ledger.engine import Claim, Ledger
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Claim
 from aisexec.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.lck.program import LckProgram
@@ -44,6 +45,11 @@ def _lck_uncontested() -> Patches:
     return [(Quarantine, "withholds", lambda self, lock, now: False)]
 
 
+@mutation("lck-waits-for-nothing", "a ring with quorum never resumes granting", "lock progress")
+def _lck_waits_for_nothing() -> Patches:
+    return [(Table, "set_granting", lambda self, time, **_: None)]
+
+
 @mutation("lck-forgets-who-waits", "waiting requests are never granted", "lock progress")
 def _lck_forgets_who_waits() -> Patches:
     return [(Table, "_next", lambda self, resource: None)]
@@ -67,7 +73,8 @@ def _lck_job_forgotten() -> Patches:
 
 @mutation("lck-nobody-stops", "holders dropped by a merge get no time to stop", "lock exclusion")
 def _lck_nobody_stops() -> Patches:
-    return [(quarantine, "STOPPING", 0.0)]
+    # The ledger gives the clients of a restarted daemon the same time, which would hide the fault.
+    return [(quarantine, "STOPPING", 0.0), (Ledger, "has_stopping_clients", False)]
 
 
 @mutation("lck-never-in-doubt", "restarted nodes grant locks without a grace period", "lock exclusion")
@@ -105,13 +112,18 @@ def _lck_goodbye_at_once() -> Patches:
     return [(Leaving, "_must_wait", False)]
 
 
-@mutation("lck-granted-after-goodbye", "a stopping node still gets locks", "lock exclusion",
-          "lock progress", "left behind")  # fmt: skip
+@mutation("lck-granted-after-goodbye", "a stopping node still gets locks", "lock exclusion", "lock progress")
 def _lck_granted_after_goodbye() -> Patches:
     return [
         (Requests, "leave", Requests.notify_all_lost),
         (engine.Lck, "_can_rely_on_grants", lambda self: True),
     ]
+
+
+@mutation("lck-stays-after-leave", "the handles of a node that has left stay open", "left behind",
+          "references")  # fmt: skip
+def _lck_stays_after_goodbye() -> Patches:
+    return [(Table, "leave", lambda self, nodeid, time: None)]
 
 
 @mutation("lck-ghosts", "a request cancelled in flight still gets a holder", "lock holders")
@@ -142,7 +154,7 @@ def _lck_lets_go() -> Patches:
 def _lck_takes_all() -> Patches:
     grant = Table.set_granting
 
-    def grant_all(self: Table, time: int, *, allowed: bool, own: bool = False) -> None:
+    def grant_all(self: Table, time: int, *, allowed: bool, **restrictions: bool) -> None:
         grant(self, time, allowed=allowed)
 
     return [(Table, "set_granting", grant_all)]

@@ -18,14 +18,15 @@ def check(history: History) -> None:
     if history.corrupted or not history.has_exclusive_takeover:
         return
     granted = [grant for program in programs(history, "lck") for grant in grants(program)]
-    by_number = {grant.number: grant for grant in granted}
-    for grant in granted:
-        if by_number[grant.number] is not grant:
-            other = by_number[grant.number]
+    known = sorted(granted, key=lambda grant: grant.since)
+    by_number: dict[int, Grant] = {}
+    for grant in known:
+        other = by_number.get(grant.number)
+        if other is not None and not (_may_be_ahead(history, other) and _unheard_of(history, other, grant)):
             text = f"{grant.program} and {other.program} both have lock {grant.number}"
             raise Violation(PROPERTY, text, (grant.asked, other.asked))
+        by_number[grant.number] = grant
     highest: Grant | None = None
-    known = sorted(granted, key=lambda grant: grant.since)
     place = 0
     for grant in sorted(granted, key=lambda grant: grant.asked.at):
         while place < len(known) and known[place].since < grant.asked.at:
@@ -54,7 +55,7 @@ def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
     """Return True if knowledge of the token of `one` cannot have reached the ring that granted `later`."""
     sync_periods = [stay for some in index(history).tenures.values() for stay in some]
     lost = [start for start in history.records if isinstance(start, Started) and not start.ring_seq]
-    knowing = _ring_of(history, one)
+    knowing = _ring_of(history, one) - history.corosync  # corosync has no lock service to remember a token
     happened: list[Tenure | Started] = [*lost, *sync_periods]
     for each in sorted(happened, key=lambda each: each.at):
         if not one.since < each.at <= later.since:
@@ -62,7 +63,7 @@ def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
         if isinstance(each, Started):
             knowing.discard(each.incarnation[0])
         elif each.synchronised_at is not None and knowing.intersection(each.members):
-            knowing.add(each.incarnation[0])
+            knowing |= {each.incarnation[0]} - history.corosync
     return knowing.isdisjoint(_ring_of(history, later))
 
 

@@ -28,7 +28,7 @@ WORK_TIME = 0.1
 """Seconds between two recorded actions of a running command."""
 
 COMMAND_STOPS = 0.7
-"""Longest time in seconds that `aisexec-lck run` takes to stop a command that ignores SIGTERM."""
+"""Longest time in seconds that `aisctl lock run` takes to stop a command that ignores SIGTERM."""
 
 
 class LckProgram(Caller):
@@ -50,10 +50,10 @@ class LckProgram(Caller):
         "take_back": "NODE PID: cancel the last request, or release the lock if it was granted",
         "use": "NODE PID: do something that requires the lock",
         "unlock": "NODE PID",
-        "run": "NODE PID TIME: run a command under the lock for TIME, like `aisexec-lck run`",
+        "run": "NODE PID TIME: run a command under the lock for TIME, like `aisctl lock run`",
         "hold": "NODE PID SECONDS: wait up to SECONDS for an exclusive lock, then run a command for as long",
         "kill": "NODE PID: kill that wrapper or its guard; the survivor stops the command",
-        "job": "NODE PID MINUTE: start `aisexec-lck run --no-wait` as the cron job for MINUTE",
+        "job": "NODE PID MINUTE: start `aisctl lock run --no-wait` as the cron job for MINUTE",
         "close": "NODE PID",
         "purge": "NODE PID: release the orphan locks on its resource",
     }

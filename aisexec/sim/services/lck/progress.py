@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
+from aisexec.sim.checkers.standing import must_have_taken_over
 from aisexec.sim.cluster.history import History, Violation
 
 PROPERTY = "lock progress"
@@ -13,6 +14,11 @@ def check(history: History) -> None:
     """Check that at the end no request waits for a free resource, and all lock tables agree."""
     if history.corrupted or history.settled_at is None:
         return
+    # This check and "left behind" excuse a node that does not grant, so that claim must be justified.
+    for record in snapshots_of(history, "lck", "end", "rest"):
+        if not record.content.grants and must_have_taken_over(history, record.at):
+            text = f"{name(record.incarnation)} does not grant all locks, but has nothing to wait for"
+            raise Violation(PROPERTY, text, (record,))
     ends = snapshots_of(history, "lck", "end")
     for record in ends:
         for resource, content in record.content.resources.items():

@@ -1,6 +1,6 @@
 """The message service in simulated clusters."""
 
-from aisexec.sim.services.msg import agreement, answers, once, order, power, waiting
+from aisexec.sim.services.msg import agreement, answers, jobs_kept, once, one_worker, order, power, waiting
 from aisexec.sim.services.msg.keys import keys, waits_in_the_end
 from aisexec.sim.services.msg.mutations import MUTATIONS
 from aisexec.sim.services.msg.program import MsgProgram
@@ -16,7 +16,9 @@ MSG = SimulatedService(
     left_behind,
     REFERENCES,
     waits_in_the_end=lambda history: waits_in_the_end(history) or power.waits_in_the_end(history),
-    checkers=(agreement.check, answers.check, once.check, order.check, power.check, waiting.check),
+    checkers=tuple(
+        module.check for module in (agreement, answers, once, order, power, waiting, jobs_kept, one_worker)
+    ),
     mutations=MUTATIONS,
     keys=keys,
 )

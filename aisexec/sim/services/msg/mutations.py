@@ -12,7 +12,10 @@ from aisexec.services.msg.reading import Reading
 from aisexec.services.msg.request_reply import ReplyWait, ReplyWaits
 from aisexec.services.msg.requests import Requests
 from aisexec.services.msg.table import Table
+from aisexec.services.msg.work.holds import Holds
+from aisexec.services.msg.work.messages import Settle
 from aisexec.sim.plans.mutation import Mutations, Patches
+from aisexec_ipc.layouts.msg_work import WorkOutcome
 
 MUTATIONS = Mutations("msg")
 mutation = MUTATIONS.add
@@ -114,3 +117,19 @@ def _msg_read_on_both_sides() -> Patches:
           "durable messages", profile="queues")  # fmt: skip
 def _msg_durable_answers_early() -> Patches:
     return [(Persistence, "wait", lambda self, serial, answer: answer(False))]
+
+
+@mutation("msg-job-dropped", "the jobs of a dead worker are removed", "jobs at least once", profile="jobs")
+def _msg_job_dropped() -> Patches:
+    settle = Holds.settle
+
+    def drop(self: Holds, message: Settle) -> int:
+        is_abandoned = message.outcome is WorkOutcome.ABANDONED
+        return settle(self, message._replace(outcome=WorkOutcome.DONE) if is_abandoned else message)
+
+    return [(Holds, "settle", drop)]
+
+
+@mutation("msg-holds-forgotten", "a new ring forgets who holds which job", "one worker", profile="jobs")
+def _msg_holds_forgotten() -> Patches:
+    return [(Holds, "by_worker", lambda self: {})]

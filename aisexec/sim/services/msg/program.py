@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from aisexec.sim.cluster.history import Incarnation
-from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
+from aisexec.sim.services.msg.job_program import VERBS, JobProgram
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg
 from aisexec_ipc.layouts.msg import (
@@ -30,7 +30,7 @@ NUMBERED_SIZE_MIN = 20
 POLICIES = {policy.name.lower().replace("_", "-"): policy for policy in MsgPolicy}
 
 
-class MsgProgram(Caller):
+class MsgProgram(JobProgram):
     """A simulated client that records its calls for the checkers.
 
     The `about` of a call is:
@@ -50,6 +50,7 @@ class MsgProgram(Caller):
         "send": "NODE PID NAME COUNT SIZE PRIORITY: send COUNT messages to a queue or group",
         "ask": "NODE PID NAME TIME: send a request and wait TIME seconds for the reply",
         "get": "NODE PID COUNT TIME: read COUNT messages, waiting TIME seconds for each; reply to requests",
+        **VERBS,
     }
 
     def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:

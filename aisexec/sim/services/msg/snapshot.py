@@ -27,6 +27,8 @@ class QueueSnapshot(NamedTuple):
     """The workload's number of each message, in queue order; 0 for a placeholder."""
     used: tuple[int, ...]
     """Used bytes for each priority."""
+    keeps_unread: bool = False
+    """True if the queue is durable and has messages, so that it must not expire."""
 
 
 class QueuesSnapshot(NamedTuple):
@@ -43,6 +45,8 @@ class QueuesSnapshot(NamedTuple):
     """True if durable queues are writable, which implies that the node has the newest state."""
     waits: bool = False
     """True if the service is waiting for quorum."""
+    workers: tuple[tuple[int, int], ...] = ()
+    """The workers that hold jobs or wait for them, in the queues that may change."""
 
 
 def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
@@ -66,6 +70,12 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
         tuple(sorted(reader.queue.name.decode() for reader in readers if reader is not None)),
         engine._persistence is not None and engine._persistence.is_writable,
         engine._waits_for_quorum,
+        tuple(
+            worker.key
+            for name, line in engine.work.holds.lines.items()
+            if engine.work.is_available and not engine.work.is_blocked(name)
+            for worker in {*line.wants, *(one.worker for one in line.held.values())}
+        ),
     )
 
 
@@ -77,6 +87,7 @@ def _queue(queue: Queue) -> QueueSnapshot:
         None if queue.opener is None else tuple(queue.opener.key),  # type: ignore[arg-type]
         tuple(_serial(item) for area in queue.areas for item in area.messages),
         tuple(area.used for area in queue.areas),
+        queue.has_durable_messages,
     )
 
 
@@ -88,8 +99,10 @@ def _serial(item: bytes) -> int:
 def left_behind(content: QueuesSnapshot, clock: int) -> Iterator[str]:
     """Describe the state that should be gone once all clients have exited."""
     for queue in content.queues.values():
-        if queue.opener is not None or not queue.linked or not queue.persistent:
+        if queue.opener is not None or not queue.linked or not (queue.persistent or queue.keeps_unread):
             yield f"queue {queue.name!r} (linked: {queue.linked}), opened by {queue.opener}"
+    if content.workers:
+        yield f"holds or requests of the workers {sorted(content.workers)[:5]}"
     if content.awaited:
         yield f"awaited replies {sorted(content.awaited)[:5]}"
 

@@ -1,7 +1,8 @@
 """Checker: with `partition: wait`, a partition without quorum completes no calls.
 
 An open that was in flight when quorum was lost may still complete. Runs with a quorum device are skipped,
-because the device can grant quorum later within the same ring.
+because the device can grant quorum later within the same ring. The response to `work` only confirms that
+its arguments are valid.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ def check(history: History) -> None:
             if tenure.verdict is not None and not tenure.verdict.quorate
         ]
         for call in program.calls.values():
-            if call.request == "msg.open" or not call.done:
+            if call.request in ("msg.open", "msg.work") or not call.done:
                 continue
             if any(begin < call.until < end for begin, end in without):
                 what = f"{call.request} of {program} succeeds at {call.until:.6f} without quorum"

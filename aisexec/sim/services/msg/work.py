@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 
 from aisexec.sim.plans.step import NAMES, Step, Times, Worker
+from aisexec.sim.services.msg.job_program import DURABLE_QUEUE
 from aisexec.sim.services.msg.program import POLICIES
 
 CALLS = ("send", "get", "ask", "group", "reopen", "unlink")
@@ -78,4 +79,24 @@ def draw_same_queues(draw: random.Random, nodes: Sequence[int], times: Times) ->
             at = worker.at()
             steps.append(worker.step("msg.close", at=at))
             steps.append(worker.step("msg.open", worker.name(), 100_000, "end", at=worker.at(at)))
+    return steps
+
+
+def draw_jobs(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
+    """Draw clients that put jobs and compete for them. Some reject jobs, hang on to them, or are killed."""
+    steps: list[Step] = []
+    names = draw.choice(((DURABLE_QUEUE,), (DURABLE_QUEUE,), ("chores",), (DURABLE_QUEUE, "chores")))
+    for pid in range(6001, 6003 + 2 * len(nodes)):
+        begin = round(draw.uniform(0.02, 0.9) * draw.random() * times.end + 0.01, 4)
+        worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
+        options = draw.choice((1, 3, 10)), worker.span(0.5, 5, 50), draw.choice((0, 0, 2))
+        steps.append(worker.step("use", "msg", at=begin))
+        steps.append(worker.step("msg.work", draw.choice(names), *options, at=begin))
+        for _ in range(draw.randint(2, 10)):
+            steps.append(worker.step("msg.put", *draw.choice(((1, 20), (5, 20), (12, 300), (2, 5000)))))
+        for _ in range(draw.randint(1, 5)):
+            outcome = draw.choice(("ack", "ack", "ack", "nack", "keep"))
+            steps.append(worker.step("msg.take", draw.choice((1, 4, 8)), worker.span(0, 0.1, 1, 4), outcome))
+        if draw.random() < 0.3:
+            steps.append(worker.step("exit"))
     return steps

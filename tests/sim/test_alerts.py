@@ -1,0 +1,207 @@
+"""Alerts and hooks in a simulated cluster: which events are sent, by which node, and how often."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.icmap import text
+from aisexec.services.alerts import deliveries
+from aisexec.services.alerts.messages import SERVICE
+from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.cluster.history import Notified
+from aisexec.sim.cluster.notifier import BEGINS, ENDS
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import NAMES, Failover
+
+WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
+ALERT = "alert = /bin/page\n"
+HOOKS = "".join(f"on_{state} = /bin/{state}\n" for state in ("active", "standby", "failed", "stopped"))
+QUIET = 6.0
+"""The seconds after which everything that has happened has been reported."""
+
+
+def started(conf=ALERT + WEB % "", nodes=3, keys=(), **more):
+    cluster = Failover(conf, nodes, keys, **more).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(3)
+    return cluster
+
+
+def records(cluster, component, event=BEGINS):
+    found = (one for one in cluster.history.records if isinstance(one, Notified) and one.event == event)
+    return [one for one in found if one.content[0] == component]
+
+
+def sent(cluster, name="alert-1"):
+    """Return the sender, the kind and the node of each alert that has begun."""
+    found = records(cluster, f"alert={name}")
+    return [(NAMES[one.incarnation[0] - 1], one.content[2], one.content[4]) for one in found]
+
+
+def hooks(cluster, name):
+    found = records(cluster, "hook=web")
+    return [" ".join(one.content[1:]) for one in found if NAMES[one.incarnation[0] - 1] == name]
+
+
+def test_crash_and_return_are_each_reported_once():
+    cluster = started()
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(QUIET)
+    cluster.node("alpha").start()
+    cluster.pass_time(QUIET + 3)
+    assert sent(cluster) == [
+        ("beta", "node_lost", "alpha"),
+        ("beta", "service_moved", "beta"),
+        ("beta", "service_degraded", "beta"),
+        ("alpha", "node_returned", "alpha"),
+        ("alpha", "service_recovered", "beta"),
+    ]
+    moved = records(cluster, "alert=alert-1")[1].content[-1]
+    assert moved == "web has moved from alpha to beta. It is active (was alpha: node lost)."
+
+
+def test_partition_without_quorum_reports_only_that():
+    cluster = started("alert a {\n run = /bin/page\n events = node quorum service_moved\n}\n" + WEB % "")
+    cluster.partition([1], [2, 3])
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(QUIET)
+    cluster.heal()
+    cluster.pass_time(QUIET + 3)
+    assert sorted(sent(cluster, "a")) == [
+        ("alpha", "node_returned", "alpha"),
+        ("alpha", "quorum_lost", "alpha"),
+        ("alpha", "quorum_regained", "alpha"),
+        ("beta", "node_lost", "alpha"),
+        ("beta", "service_moved", "beta"),
+    ]
+
+
+def test_fenced_node_and_clean_shutdown_are_told_apart():
+    conf = "alert a {\n run = /bin/page\n events = node\n}\n" + WEB % ""
+    cluster = started(conf, 4, {"amf.fence": text("/usr/local/sbin/power-off")})
+    cluster.node("alpha").power_off()
+    cluster.pass_time(QUIET)
+    assert [one[1:] for one in sent(cluster, "a")][:2] == [("node_lost", "alpha"), ("node_fenced", "alpha")]
+    cluster.node("alpha").start()
+    cluster.pass_time(QUIET)
+    cluster.node("delta").leave()
+    cluster.pass_time(QUIET)
+    assert [one[1:] for one in sent(cluster, "a")][2:] == [("node_returned", "alpha"), ("node_left", "delta")]
+
+
+def test_takeover_that_needs_an_operator_counts_as_a_failure():
+    conf = "alert a {\n run = /bin/page\n events = service_failed\n}\n" + WEB % ""
+    cluster = started(conf, 2, quorum=QuorumOptions(two_node=True))
+    cluster.node("alpha").power_off()
+    cluster.pass_time(QUIET)
+    assert sent(cluster, "a") == [("beta", "service_unknown", "alpha")]
+
+
+def test_stop_start_and_lack_of_nodes():
+    cluster = started()
+    for operation in (Operation.LOCK, Operation.UNLOCK):
+        assert cluster.order(operation, "web") == "OK"
+        cluster.pass_time(QUIET)
+    assert [one[1] for one in sent(cluster)] == ["service_stopped", "service_started"]
+    for name in NAMES[:3]:
+        assert cluster.order(Operation.LOCK, name) == "OK"
+    cluster.pass_time(QUIET)
+    assert [one[1] for one in sent(cluster)[2:]] == ["service_failed"]
+
+
+@pytest.mark.matrix
+def test_service_that_crashes_on_every_node_is_reported():
+    cluster = started()
+    for node in cluster.nodes.values():
+        node.guard.inject("fail", "web", 1000)
+        node.guard.kill("web")
+    cluster.pass_time(35)
+    assert "service_failed" in [one[1] for one in sent(cluster)]
+
+
+def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
+    cluster = started("alert a {\n run = /bin/page\n events = service_stopped\n timeout = 1s\n}\n" + WEB % "")
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    for count, fault in ((1, cluster.node("alpha").guard.kill_guard), (2, cluster.node("alpha").power_off)):
+        assert cluster.wait(lambda count=count: len(sent(cluster, "a")) == count, QUIET)
+        cluster.pass_time(0.3)
+        fault()
+    cluster.pass_time(QUIET)
+    assert [one[0] for one in sent(cluster, "a")] == ["alpha", "alpha", "beta"]
+    assert len({one.content[1] for one in records(cluster, "alert=a")}) == 1
+    assert len(records(cluster, "alert=a", ENDS)) == 1
+
+
+def test_returning_node_leaves_an_alert_in_flight_to_its_sender():
+    cluster = started("alert a {\n run = /bin/hang\n events = node_left\n timeout = 8s\n}\n" + WEB % "")
+    cluster.node("alpha").leave()
+    assert cluster.wait(lambda: sent(cluster, "a"), QUIET)
+    cluster.node("alpha").start()
+    cluster.pass_time(10)
+    assert sent(cluster, "a") == [("beta", "node_left", "alpha")]
+
+
+def test_hanging_alerts_and_hooks_delay_nothing_and_their_queue_is_bounded(monkeypatch):
+    def failover_time(cluster):
+        assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
+        cluster.pass_time(QUIET)
+        cluster.node("beta").power_off()
+        began = cluster.now
+        assert cluster.runs("web", "alpha")
+        return cluster.now - began
+
+    monkeypatch.setattr(deliveries, "ALERTS_QUEUED_MAX", 2)
+    cluster = started("alert = /bin/hang\n" + ALERT + WEB % "on_change = /bin/hang\n")
+    assert failover_time(cluster) < failover_time(started(WEB % "")) + 0.3
+    cluster.pass_time(QUIET)
+    assert (len(sent(cluster, "alert-1")), len(sent(cluster, "alert-2"))) == (1, 4)
+    assert sum("Alert alert-1 failed: 2 newer events" in line for line in cluster.log(1)) == 2
+
+
+def test_reload_adds_alerts_and_hooks_without_a_restart_or_an_event():
+    cluster = started(WEB % "")
+    assert not any(message[2:4] == bytes([SERVICE, 0]) for message in cluster.history.messages)
+    cluster.reload(ALERT + WEB % HOOKS)
+    cluster.pass_time(QUIET)
+    starts = [one for one in cluster.history.records if isinstance(one, Notified) and one.event == "runs"]
+    assert (len(starts), sent(cluster), records(cluster, "hook=web")) == (1, [], [])
+    assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
+    cluster.pass_time(QUIET)
+    assert sent(cluster) == [("alpha", "service_moved", "beta")]
+    assert (hooks(cluster, "alpha"), hooks(cluster, "beta")) == (["/bin/standby"], ["/bin/active"])
+    cluster.reload(ALERT + "service other {\n run = /bin/other\n}\n")
+    cluster.pass_time(QUIET)
+    assert (hooks(cluster, "beta")[1:], len(sent(cluster))) == (["/bin/stopped"], 1)
+
+
+def test_hooks_run_in_order_for_each_state():
+    cluster = started(WEB % (HOOKS + "on_change = /bin/any x\n"))
+    alpha = cluster.node("alpha")
+    alpha.guard.inject("fail", "web", 1000)
+    alpha.guard.kill("web")
+    assert cluster.runs("web", "beta", within=60)
+    cluster.pass_time(QUIET)
+    cluster.node("beta").leave()
+    cluster.pass_time(QUIET)
+    assert hooks(cluster, "alpha")[:4] == [
+        "/bin/active", "/bin/any x INSTANCE web MASTER 102",
+        "/bin/failed", "/bin/any x INSTANCE web FAULT 102",
+    ]  # fmt: skip
+    assert hooks(cluster, "beta")[::2] == ["/bin/standby", "/bin/active", "/bin/stopped"]
+    assert hooks(cluster, "beta")[-1] == "/bin/any x INSTANCE web STOP 101"
+    begins, ends = (
+        [one.at for one in records(cluster, "hook=web", event) if one.incarnation[0] == 2]
+        for event in (BEGINS, ENDS)
+    )
+    assert len(begins) == len(ends), "the shutdown has waited"
+    assert all(end <= begin for end, begin in zip(ends, begins[1:], strict=False))
+
+
+def test_node_that_is_cut_off_runs_its_stop_hook():
+    cluster = started(WEB % HOOKS)
+    cluster.partition([1], [2, 3])
+    assert cluster.runs("web", "beta")
+    cluster.heal()
+    cluster.pass_time(QUIET)
+    assert hooks(cluster, "alpha") == ["/bin/active", "/bin/stopped", "/bin/standby"]

@@ -1,0 +1,216 @@
+"""Links, node checks, check options and missing systemd units."""
+
+import pytest
+
+from aisexec.services.ledger.engine import Ledger
+from aisexec.sim.cluster.history import Notified
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import NAMES, Failover
+
+WEB = """
+service web {
+    run = /bin/web
+    address = 192.0.2.10/24 eth1
+}
+"""
+CHECKED = """
+node_check gateway {
+    ping = 192.0.2.254
+    every = 1s
+    rise = 2
+    OPTION
+}
+node_check disk {
+    space = /srv 10%
+    weight = 5
+}
+service web {
+    run = /bin/web
+    node_checks = gateway disk
+}
+"""
+GATEWAY = CHECKED.replace("OPTION", "")
+
+
+def health(cluster, name):
+    return cluster.node(name).guard.health
+
+
+def starts(cluster, component="program"):
+    """Return the nodes on which a component has been started, in order."""
+    records = (one for one in cluster.history.records if isinstance(one, Notified) and one.event == "runs")
+    return [NAMES[one.incarnation[0] - 1] for one in records if f"safComp={component}," in one.content[0]]
+
+
+def started(text):
+    cluster = Failover(text).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def test_address_moves_to_a_node_with_a_carrier_and_stays_there():
+    cluster = started(WEB)
+    health(cluster, "beta").set_carrier("eth1", is_up=False)
+    cluster.pass_time(1)
+    assert cluster.order(Operation.SI_SWAP, "web", "beta") == "eth1 has no carrier"
+    assert [row.note for row in cluster.what_if("alpha")] == ["gamma"]
+    health(cluster, "alpha").set_carrier("eth1", is_up=False)
+    assert cluster.runs("web", "gamma", within=1)
+    assert "alpha (first choice): eth1 has no carrier" in cluster.why("web")
+    health(cluster, "alpha").set_carrier("eth1", is_up=True)
+    cluster.pass_time(5)
+    assert starts(cluster) == ["alpha", "gamma"]
+
+
+def test_short_or_shared_loss_of_carrier_moves_nothing():
+    cluster = started(WEB)
+    for is_up in (False, True):
+        health(cluster, "alpha").set_carrier("eth1", is_up=is_up)
+        cluster.pass_time(0.3)
+    for is_up, names in ((False, NAMES[:3]), (True, NAMES[2::-1])):
+        for name in names:
+            health(cluster, name).set_carrier("eth1", is_up=is_up)
+            cluster.pass_time(0.2)
+        cluster.pass_time(3)
+    assert starts(cluster) == ["alpha"]
+
+
+def test_dead_link_is_remembered_across_a_merge_and_a_daemon_restart():
+    cluster = started(WEB)
+    health(cluster, "beta").set_carrier("eth1", is_up=False)
+    cluster.node("beta").guard.restart("kill")
+    cluster.pass_time(5)
+    cluster.node("gamma").guard.restart("kill")
+    cluster.pass_time(5)
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "gamma")
+    assert starts(cluster) == ["alpha", "gamma"]
+
+
+def test_links_are_ignored_while_a_member_cannot_follow_the_reports():
+    cluster = Failover(WEB).with_old_release()
+    cluster.node("gamma").missing_services |= {Ledger.id}
+    assert cluster.start().runs("web", "alpha")
+    health(cluster, "alpha").set_carrier("eth1", is_up=False)
+    cluster.pass_time(3)
+    assert starts(cluster) == ["alpha"]
+    cluster.node("gamma").leave()
+    assert cluster.runs("web", "beta")
+
+
+def test_failed_node_check_moves_the_service_after_fall_without_a_restart():
+    cluster = started(GATEWAY)
+    health(cluster, "alpha").failing.add("gateway")
+    cluster.pass_time(1.9)
+    assert starts(cluster) == ["alpha"]
+    assert cluster.runs("web", "beta", within=1.5)
+    assert starts(cluster) == ["alpha", "beta"]
+    assert any("node check gateway fails" in line for line in cluster.why("web"))
+
+
+@pytest.mark.parametrize("lag", [0.0, 0.4, 0.9])
+def test_check_that_fails_and_recovers_everywhere_moves_nothing(lag):
+    cluster = started(GATEWAY)
+    for names in (NAMES[:3], NAMES[2::-1]):
+        for name in names:
+            health(cluster, name).failing ^= {"gateway"}
+            cluster.pass_time(lag / 2)
+        cluster.pass_time(6)
+        assert any("no other node is fitter" in line for line in cluster.why("web")) is (names[0] == "alpha")
+    assert starts(cluster) == ["alpha"]
+
+
+def test_service_starts_where_the_failing_checks_weigh_least():
+    cluster = Failover(GATEWAY)
+    for name, check in (("alpha", "disk"), ("beta", "disk"), ("gamma", "gateway")):
+        health(cluster, name).failing.add(check)
+    assert cluster.start().runs("web", "gamma")
+    assert starts(cluster) == ["gamma"]
+
+
+def test_if_all_fail_stop_leaves_the_service_stopped_until_a_node_recovers():
+    cluster = started(CHECKED.replace("OPTION", "if_all_fail = stop"))
+    for name in NAMES[:3]:
+        health(cluster, name).failing.add("gateway")
+    cluster.pass_time(5)
+    assert cluster.running("web") == []
+    health(cluster, "gamma").failing.clear()
+    assert cluster.runs("web", "gamma", within=3)
+
+
+def test_check_of_a_follower_moves_the_service_that_it_runs_with():
+    cluster = started(
+        GATEWAY.replace("node_checks", "with = db\n node_checks") + "service db { run = /bin/db }"
+    )
+    health(cluster, "alpha").failing.add("disk")
+    assert cluster.runs("db", "beta", within=5)
+    assert cluster.runs("web", "beta", within=1)
+
+
+def test_copy_on_every_node_stops_only_on_the_unfit_one():
+    cluster = Failover(GATEWAY.replace("node_checks", "copies = all\n node_checks")).start()
+    assert cluster.runs("web", *NAMES[:3])
+    health(cluster, "beta").failing.add("disk")
+    assert cluster.runs("web", "alpha", "gamma", within=3)
+    health(cluster, "beta").failing.clear()
+    assert cluster.runs("web", *NAMES[:3], within=3)
+    assert len(starts(cluster)) == 4
+
+
+def test_nothing_moves_to_or_from_a_node_in_maintenance():
+    cluster = started(WEB)
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
+    health(cluster, "alpha").set_carrier("eth1", is_up=False)
+    cluster.pass_time(3)
+    assert cluster.running("web") == ["alpha"]
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
+    assert cluster.runs("web", "gamma", within=3)
+
+
+def test_changed_checks_apply_without_a_restart():
+    text = "service web {\n mount = /dev/sda1 /srv\n run = /bin/web\n OPTIONS\n}\n"
+    cluster = started(text.replace("OPTIONS", "check = /bin/check\n every = 1h"))
+    guard = cluster.node("alpha").guard
+    cluster.reload(text.replace("OPTIONS", "check = /bin/other\n every = 1s\n fall = 4\n check_timeout = 2s"))
+    guard.inject("ill", "web", 3.1)
+    cluster.pass_time(5)
+    assert starts(cluster) == ["alpha"], "three failures are tolerated"
+    guard.inject("ill", "web", 4.2)
+    assert cluster.wait(lambda: starts(cluster) == ["alpha", "alpha"], 6)
+
+
+def test_check_that_changes_during_a_daemon_restart_restarts_nothing():
+    text = "service web {\n run = /bin/web\n check = /bin/check\n every = 9s\n nodes = alpha\n}\n"
+    cluster = Failover(text, nodes=1).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    cluster.conf(text.replace("9s", "2s"))
+    cluster.node("alpha").guard.restart("upgrade")
+    cluster.pass_time(10)
+    assert cluster.engine().table.cluster.units[0].components[0].check.period == 2
+    assert starts(cluster) == ["alpha"]
+
+
+def test_step_has_started_only_after_rise_passes():
+    cluster = Failover(
+        "service web {\n run = /bin/web\n check = /bin/check\n every = 1s\n rise = 3\n}"
+    ).start()
+    assert cluster.runs("web", "alpha")
+    began = cluster.now
+    assert cluster.wait(lambda: cluster.engine().table.actives(0), 5)
+    assert 1.9 < cluster.now - began < 2.5
+
+
+def test_node_without_the_unit_is_no_target_until_it_is_installed():
+    cluster = Failover("service web {\n unit = nginx.service\n nodes = alpha beta\n}")
+    health(cluster, "alpha").missing_units.add("nginx.service")
+    cluster.start()
+    assert cluster.wait(lambda: cluster.running("web", "unit") == ["beta"], 20)
+    assert "alpha (first choice): nginx.service is not installed" in cluster.why("web")
+    cluster.node("beta").leave()
+    cluster.pass_time(5)
+    assert cluster.running("web", "unit") == []
+    health(cluster, "alpha").missing_units.clear()
+    assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 11)

@@ -1,0 +1,327 @@
+"""A lock has one holder although votes change, nodelists differ or a device's vote lingers."""
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.icmap import u8, u32
+from aisexec.services.ledger import engine, tie, voters
+from aisexec.services.ledger.messages import BeginTerm, LastRing
+from aisexec.services.ledger.state import Phase
+from aisexec.services.votequorum.engine import VoteQuorum
+from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
+from aisexec.sim.cluster.history import Violation
+from aisexec.sim.cluster.node import DEVICE_PID
+from aisexec.sim.cluster.run import Simulation
+from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.lck import exclusion
+from aisexec_ipc.votes import TieBreaker
+
+LINGERING_VOTE = """
+seed 1
+nodes 1 2
+quorum provider=1 device=1
+heal 30
+0 start 1
+0 start 2
+3 use 1 11 lck
+3 lck.open 1 11 one
+3 lck.hold 1 11 1000
+4 use 2 12 lck
+4 lck.open 2 12 one
+4 lck.hold 2 12 1000
+5 partition 1/2 25
+"""
+
+LAST_MAN_STANDING = """
+seed 1
+nodes 1 2 3 4 5
+quorum provider=1 wait_for_all=1
+heal 34
+0 start 1
+0 start 2
+0 start 3
+0 start 4
+0 start 5
+2 use 1 11 lck
+2 lck.open 1 11 one
+2 lck.hold 1 11 1000
+3 partition 1,2,3/4,5 15
+18 partition 1,2/3,4,5 16
+22 use 4 14 lck
+22 lck.open 4 14 one
+22 lck.hold 4 14 1000
+"""
+
+ADDED_VOTES = """
+seed 1
+nodes 1 2 3 4
+quorum provider=1
+heal 22
+0 start 1
+0 start 2
+0 start 3
+0 start 4
+3 partition 1,2/3,4 11
+10 use 2 12 lck
+10 lck.open 2 12 one
+10 lck.hold 2 12 1000
+10 use 3 13 lck
+10 lck.open 3 13 one
+10 lck.hold 3 13 1000
+14 partition 1,3,4/2 8
+"""
+
+OLD_NODELIST = """
+seed 1
+nodes 1 2 3 4
+quorum provider=1
+heal 16
+0 start 2
+0 start 3
+0 start 4
+6 use 4 14 lck
+6 lck.open 4 14 one
+6 lck.hold 4 14 1000
+9 partition 1,2,3/4 7
+9 crash 2
+9 crash 3
+9.2 start 1
+9.2 start 2
+9.2 start 3
+10 use 2 12 lck
+10 lck.open 2 12 one
+10 lck.hold 2 12 1000
+"""
+
+ODD_TOTAL = """
+seed 1
+nodes 1 2
+quorum provider=1 wait_for_all=1 tie_breaker=1
+heal 18
+0 votes 2 2
+0 start 1
+0 start 2
+3 partition 1/2 15
+8 use 1 11 lck
+8 lck.open 1 11 one
+8 lck.hold 1 11 1000
+8 use 2 12 lck
+8 lck.open 2 12 one
+8 lck.hold 2 12 1000
+"""
+
+TWO_HALVES = """
+seed 1
+nodes 1 2 3 4
+quorum provider=1 tie_breaker=1
+heal 24
+0 start 1
+0 start 2
+0 start 3
+0 start 4
+2 reload 1
+3 partition 1/2,3,4 6
+9 partition 1,3/2,4 15
+14 use 1 11 lck
+14 lck.open 1 11 one
+14 lck.hold 1 11 1000
+14 use 2 12 lck
+14 lck.open 2 12 one
+14 lck.hold 2 12 1000
+"""
+
+DEVICE_NOT_EXPECTED = """
+seed 1
+nodes 1 2
+quorum provider=1 device=1 qnetd=1
+heal 20
+0 votes 1 2
+0 start 1
+0 start 2
+3 partition 1/2 17
+3 unvoted 1 17
+4 crash 1
+4 crash 2
+5 start 1
+5 start 2
+10 use 1 11 lck
+10 lck.open 1 11 one
+10 lck.hold 1 11 1000
+10 use 2 12 lck
+10 lck.open 2 12 one
+10 lck.hold 2 12 1000
+"""
+
+ROLLING_RESTART = """
+seed 1
+nodes 1 2
+quorum provider=1 tie_breaker=1
+heal 17
+0 start 1
+0 start 2
+2 leave 2
+3.5 start 2
+6 partition 1/2 11
+10 use 1 11 lck
+10 lck.open 1 11 one
+10 lck.hold 1 11 1000
+10 use 2 12 lck
+10 lck.open 2 12 one
+10 lck.hold 2 12 1000
+"""
+
+FORK = """
+seed 1
+nodes 1 2 3 4 5
+quorum provider=1 wait_for_all=1 tie_breaker=1
+heal 36
+0 start 1
+0 start 2
+0 start 3
+0 start 4
+0 start 5
+2 partition 1,2,3,4/5 4
+6 partition 1,2/3/4/5 4
+10 pause 1 12
+10 partition 1/2,3,4,5 8
+18 unplug 4
+18 unplug 5
+18 partition 1,4,5/2,3 18
+20 start 4
+20 start 5
+28 use 1 11 lck
+28 lck.open 1 11 one
+28 lck.hold 1 11 1000
+28 use 2 12 lck
+28 lck.open 2 12 one
+28 lck.hold 2 12 1000
+"""
+
+
+def has_two_holders(plan, prepare):
+    """Run a plan after `prepare` has added what plans cannot say, and judge only lock exclusion."""
+    simulation = Simulation(parse(plan), trace=False)
+    prepare(simulation.network)
+    result = simulation.run()
+    simulation.network.end()
+    assert not result.failed, result.what
+    try:
+        exclusion.check(result.history)
+    except Violation:
+        return True
+    return False
+
+
+def configure(node, keys, **options):
+    quorum = replace(node.options.quorum, **options)
+    node.options = replace(node.options, quorum=quorum, keys={**node.options.keys, **keys})
+
+
+def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatch):
+    def prepare(network):
+        def kill_device():
+            network.nodes[1].clients.exit(DEVICE_PID)
+            network.arbiter._reports.pop(1)
+            network.arbiter._voting.pop(1)
+
+        keys = {"quorum.device.timeout": u32(10000), "quorum.device.sync_timeout": u32(30000)}
+        for node in network.nodes.values():
+            configure(node, keys, device=DeviceOptions(votes=1))
+        network.at(12.0, kill_device)
+
+    assert not has_two_holders(LINGERING_VOTE, prepare)
+    ring = engine.Ledger._ring
+    monkeypatch.setattr(engine.Ledger, "_ring", lambda *args: replace(ring(*args), device_timeout_ms=0))
+    assert has_two_holders(LINGERING_VOTE, prepare)
+
+
+def test_last_man_standing_gives_quorum_to_two_partitions_but_only_one_acts(monkeypatch):
+    def prepare(network):
+        for node in network.nodes.values():
+            configure(node, {"quorum.last_man_standing": u8(1)}, last_man_standing=True)
+
+    assert not has_two_holders(LAST_MAN_STANDING, prepare)
+    monkeypatch.setattr(engine, "may_have_rival", lambda *_: False)
+    assert has_two_holders(LAST_MAN_STANDING, prepare)
+
+
+def test_votes_that_an_operator_has_added_count_for_the_cover(monkeypatch):
+    def prepare(network):
+        def add_votes():
+            network.nodes[1].executive.services[VoteQuorum.id].send_votes(1, 3)
+            network.nodes[1].carry_out()
+
+        network.at(2.0, add_votes)
+
+    assert not has_two_holders(ADDED_VOTES, prepare)
+    monkeypatch.setattr(voters, "_votes_of", lambda *_: 1)
+    assert has_two_holders(ADDED_VOTES, prepare)
+
+
+def test_coordinator_waits_for_a_node_that_only_other_members_have_in_their_nodelist(monkeypatch):
+    def prepare(network):
+        node = network.nodes[1]
+        keys = {key: one for key, one in node.options.keys.items() if not key.startswith("nodelist.node.3.")}
+        addresses = {nodeid: node.options.addresses[nodeid] for nodeid in (1, 2, 3)}
+        node.options = replace(node.options, addresses=addresses, keys=keys)
+        configure(node, {"quorum.expected_votes": u32(3)}, expected_votes=3)
+
+    assert not has_two_holders(OLD_NODELIST, prepare)
+    monkeypatch.setattr(engine.Ledger, "_exchanged_voters", lambda self: voters.voters(self.context))
+    assert has_two_holders(OLD_NODELIST, prepare)
+
+
+@pytest.mark.parametrize("plan", [ODD_TOTAL, DEVICE_NOT_EXPECTED], ids=["tie breaker", "device"])
+def test_only_one_of_two_quorums_with_weighted_votes_acts(plan, monkeypatch):
+    assert not has_two_holders(plan, lambda network: None)
+    monkeypatch.setattr(engine, "may_have_rival", lambda *_: False)
+    assert has_two_holders(plan, lambda network: None)
+
+
+def test_only_one_half_wins_with_a_list_of_tie_breakers(monkeypatch):
+    def prepare(network):
+        kinds = dict.fromkeys(("tie_breaker", "configured_tie_breaker"), TieBreaker.LIST)
+        for node in network.nodes.values():
+            configure(node, {}, tie_breaker_nodes=(1, 2), **kinds)
+
+    plan = TWO_HALVES.replace("2 reload 1\n", "")
+    assert not has_two_holders(plan, prepare)
+    monkeypatch.setattr(tie.Tie, "is_per_node", False)
+    assert has_two_holders(plan, prepare)
+
+
+def test_tie_breaker_that_a_reload_has_removed_counts_until_a_restart(monkeypatch):
+    def prepare(network):
+        kinds = dict.fromkeys(("tie_breaker", "configured_tie_breaker"), TieBreaker.NONE)
+        network.at(1.5, lambda: [configure(node, {}, **kinds) for node in network.nodes.values()])
+
+    assert not has_two_holders(TWO_HALVES, prepare)
+    monkeypatch.setattr(QuorumOptions, "reloaded", lambda self, new: new)
+    assert has_two_holders(TWO_HALVES, prepare)
+
+
+def test_half_needs_proof_while_the_nodes_have_different_tie_breakers(monkeypatch):
+    def prepare(network):
+        kinds = dict.fromkeys(("tie_breaker", "configured_tie_breaker"), TieBreaker.HIGHEST)
+        network.at(3.0, lambda: configure(network.nodes[2], {}, **kinds))
+
+    assert not has_two_holders(ROLLING_RESTART, prepare)
+    monkeypatch.setattr(tie.Tie, "digest", 1)
+    assert has_two_holders(ROLLING_RESTART, prepare)
+
+
+def test_node_that_gets_a_term_while_its_ring_breaks_vouches_for_no_predecessor():
+    simulation = Simulation(parse(ODD_TOTAL.partition("3 partition")[0]), trace=False)
+    simulation.run()
+    ledger = simulation.network.nodes[1].executive.services[engine.Ledger.id]
+    assert ledger.memory.last_ring.members == {1, 2}
+    ledger._phase = Phase.EXCHANGING
+    ledger._on_begin_term(BeginTerm(ledger.memory.term_id, kept_device_vote=False, kept_lease=True))
+    assert ledger.memory.last_ring == LastRing()
+
+
+def test_ring_that_only_covers_does_not_start_a_second_line_of_successors(monkeypatch):
+    assert not has_two_holders(FORK, lambda network: None)
+    monkeypatch.setattr(engine, "is_successor", lambda *args: not engine.may_have_rival(*args))
+    assert has_two_holders(FORK, lambda network: None)

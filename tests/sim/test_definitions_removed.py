@@ -1,0 +1,110 @@
+"""Services that a reload removes and a later one adds, and nodes that have no services."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.services.amf.model import NOTHING
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import NAMES, described
+from tests.sim.test_definitions import DB, PG, RENAMED, make, reload, restart, start, started, stop
+from tests.sim.test_definitions import starts_and_stops as events
+
+WEB = DB.replace("service db", "service web")
+ELSEWHERE = WEB.replace("}", " nodes = beta gamma\n}")
+BETWEEN = {
+    "other service": described(WEB, 3),
+    "node in no service": described(ELSEWHERE, 3),
+    "node removed": described(WEB, 3, without="alpha"),
+    "empty": NOTHING,
+}
+
+
+def give(cluster, amf, *names):
+    for name in names:
+        cluster.node(name).options = replace(cluster.node(name).options, amf=amf)
+
+
+def load(cluster, amf, *names):
+    give(cluster, amf, *names)
+    assert reload(cluster, "beta") == (CsError.OK, "")
+    cluster.pass_time(1)
+
+
+def cut_off_alpha(cluster):
+    cluster.partition([1], [2, 3])
+    cluster.settle([2, 3])
+
+
+@pytest.mark.parametrize("restarts", [[], [["beta"], ["gamma"]], [["beta", "gamma"]]], ids=str)
+@pytest.mark.parametrize("between", BETWEEN)
+def test_service_that_is_added_again_waits_for_a_lost_node_in_maintenance(between, restarts):
+    cluster = started()
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    cut_off_alpha(cluster)
+    load(cluster, BETWEEN[between], "beta", "gamma")
+    for names in restarts:
+        for name in names:
+            cluster.node(name).guard.restart("upgrade")
+        cluster.pass_time(5)
+    load(cluster, described(PG, 3), "beta", "gamma")
+    cluster.pass_time(20)
+    assert events(cluster.history, "db", "pg") == [("runs", "db")]
+    assert "confirm-off alpha" in "".join(cluster.why("pg", "beta"))
+    cluster.heal()
+    assert cluster.wait(lambda: cluster.running("pg"), 30.0)
+    assert events(cluster.history, "db", "pg") == RENAMED
+
+
+@pytest.mark.parametrize("between", ["other service", "empty"])
+def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
+    cluster = started()
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    cut_off_alpha(cluster)
+    load(cluster, BETWEEN[between], "beta", "gamma")
+    load(cluster, described(PG, 3, without="alpha"), "beta", "gamma")
+    assert "It waits for node 1, which may still run it" in "".join(cluster.why("pg", "beta"))
+    assert cluster.order(Operation.GONE, "1", at="beta") == "OK"
+    assert cluster.runs("pg", "beta")
+
+
+@pytest.mark.parametrize("between", ["other service", "empty"])
+@pytest.mark.parametrize("trouble", ["stopping", "maintenance", "lost while stopping"])
+def test_service_that_is_added_again_waits_for_a_member_that_still_runs_it(between, trouble):
+    cluster = started()
+    cluster.node("alpha").guard.inject("stuck", "db", 8)
+    if trouble != "stopping":
+        assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    load(cluster, BETWEEN[between], *NAMES[:3])
+    load(cluster, described(PG.replace("}", " nodes = beta gamma\n}"), 3), *NAMES[:3])
+    if trouble == "lost while stopping":
+        cut_off_alpha(cluster)
+        cluster.pass_time(10)
+        cluster.heal()
+    assert cluster.runs("pg", "beta", within=40.0)
+    assert events(cluster.history, "db", "pg") == RENAMED
+
+
+@pytest.mark.parametrize("without", [["alpha"], ["alpha", "beta"]], ids=str)
+def test_nodes_without_a_file_do_not_outvote_a_node_with_services(without):
+    cluster = make(conf=DB.replace("}", " nodes = gamma\n}"))
+    give(cluster, NOTHING, *without)
+    start(cluster, "alpha", "beta")
+    start(cluster, "gamma")
+    assert cluster.runs("db", "gamma")
+
+
+def test_node_that_missed_the_removal_of_all_services_does_not_bring_them_back():
+    cluster = started()
+    stop(cluster, "gamma")
+    load(cluster, NOTHING, "alpha", "beta")
+    start(cluster, "gamma")
+    cluster.pass_time(15)
+    assert events(cluster.history, "db") == [("runs", "db"), ("ended", "db")]
+    cluster.conf(PG)
+    for name in NAMES[:3]:
+        restart(cluster, name)
+    assert cluster.wait(lambda: cluster.running("pg"), 20.0)

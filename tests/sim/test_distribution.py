@@ -1,0 +1,279 @@
+"""A file that `aisctl config apply` distributes reaches all nodes or none, whatever fails meanwhile."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from typing import NamedTuple
+
+import pytest
+
+from aisexec.services.amf.model import NOTHING
+from aisexec.services.base import Client
+from aisexec.services.distribution import codec
+from aisexec.services.distribution.catalogue import Catalogue
+from aisexec.services.distribution.engine import NOT_ENCRYPTED, Distribution
+from aisexec.services.distribution.messages import Action, Change, Commit, Copy, File, Result, Revision
+from aisexec.services.distribution.round import NO_QUORUM, Round
+from aisexec.services.options import AMF_CONF
+from aisexec.sim.checkers.distribution import Attempt, violations
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from tests.harness.failover import NAMES, Failover, described
+from tests.sim.test_definitions import DB, OTHER, PG, is_undisturbed, reload, start, stop
+
+
+def write(node, text):
+    """Edit a node's amf.conf by hand."""
+    node.config_files.texts = texts = {AMF_CONF: text}
+    node.options = replace(node.config_files.interpret(node.options, texts), files=texts)
+
+
+def make(count=3):
+    cluster = Failover(DB, count)
+    for nodeid, node in cluster.nodes.items():
+
+        def interpret(options, texts, nodeid=nodeid):
+            text = texts.get(AMF_CONF)
+            if text and f"# invalid on {nodeid}" in text:
+                raise ValueError("amf.conf:2: run: there is no program /usr/bin/db on this node")
+            return replace(options, amf=described(text, count) if text else NOTHING)
+
+        node.config_files.interpret = interpret
+        node.options = replace(node.options, authenticated=True, encrypted=True)
+        write(node, DB)
+    return cluster
+
+
+def started(cluster=None):
+    cluster = (cluster or make()).start()
+    assert cluster.runs("db", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def service(node):
+    return node.executive.services[Distribution.id]
+
+
+def request(node, text, **more):
+    answers = []
+    service(node).change(Change((File(AMF_CONF, text),), **more), answers.append)
+    node.carry_out()
+    return answers
+
+
+def apply(cluster, text, at="alpha", **more):
+    answers = request(cluster.node(at), text, **more)
+    assert cluster.wait(lambda: answers, 40.0)
+    return answers[0]
+
+
+def files(cluster):
+    return [node.config_files.texts.get(AMF_CONF) for node in cluster.nodes.values()]
+
+
+def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
+    cluster = started()
+    checked = apply(cluster, PG, is_check=True)
+    assert [one[:2] for one in checked.services] == [("db", Action.STOP), ("pg", Action.START)]
+    assert (checked.result, files(cluster)) == (Result.VALID, [DB] * 3)
+    base = service(cluster.node("beta")).state().base
+    assert (apply(cluster, PG).result, files(cluster)) == (Result.APPLIED, [PG] * 3)
+    assert cluster.runs("pg", "alpha")
+    assert "has changed since" in apply(cluster, OTHER, "beta", base=base).reasons[0]
+    assert apply(cluster, PG).result is Result.APPLIED
+    assert [one.previous for one in service(cluster.node("gamma")).state().revisions] == [DB]
+    assert (apply(cluster, None).result, files(cluster)) == (Result.APPLIED, [None] * 3)
+    assert cluster.runs("pg")
+
+
+def test_one_node_that_objects_or_cannot_write_stops_the_change_everywhere():
+    cluster = started()
+    outcome = apply(cluster, PG + "# invalid on 3\n")
+    assert (outcome.result, [bool(one.errors) for one in outcome.nodes]) == (
+        Result.REFUSED,
+        [False, False, True],
+    )
+    cluster.node("beta").config_files.is_writable = False
+    assert apply(cluster, PG).reasons == ("The check has failed on node 2.",)
+    cluster.partition([1, 2], [3])
+    cluster.settle([3])
+    assert apply(cluster, PG, "gamma").reasons == (NO_QUORUM,)
+    assert files(cluster) == [DB] * 3
+    assert is_undisturbed(cluster)
+
+
+def test_of_two_simultaneous_changes_one_wins():
+    cluster = started()
+    first, second = request(cluster.node("alpha"), PG), request(cluster.node("beta"), OTHER)
+    assert cluster.wait(lambda: first and second, 10.0)
+    assert {first[0].result, second[0].result} == {Result.APPLIED, Result.REFUSED}
+    assert files(cluster) == [PG if first[0].result is Result.APPLIED else OTHER] * 3
+
+
+def test_node_that_was_down_gets_the_file_and_retries_until_it_can_write():
+    cluster = started()
+    stop(cluster, "gamma")
+    assert apply(cluster, PG).absent == ("node 3",)
+    cluster.node("gamma").config_files.is_writable = False
+    start(cluster, "gamma")
+    assert files(cluster) == [PG, PG, DB]
+    cluster.node("gamma").config_files.is_writable = True
+    assert cluster.wait(lambda: files(cluster) == [PG] * 3, 10.0)
+    assert service(cluster.node("gamma")).state().files[1].text == PG
+
+
+def test_committed_services_take_effect_although_the_ring_breaks_before_the_vote():
+    cluster = started(make(4))
+    answers = request(cluster.node("alpha"), PG)
+    assert cluster.wait(lambda: service(cluster.node("gamma")).catalogue.revisions, 10.0)
+    cluster.node("delta").power_off()
+    assert cluster.runs("pg", "alpha")
+    assert answers[0].result is Result.UNFINISHED
+    assert files(cluster)[:3] == [PG] * 3
+
+
+def test_revision_that_a_manual_edit_has_superseded_is_not_passed_on():
+    cluster = started()
+    stop(cluster, "gamma")
+    apply(cluster, PG)
+    for node in cluster.nodes.values():
+        write(node, OTHER)
+    assert reload(cluster) == (CsError.OK, "")
+    start(cluster, "gamma")
+    assert files(cluster) == [OTHER] * 3
+
+
+@pytest.mark.parametrize(
+    ("release", "named"), [("old", "aisexec 1.3.4 on node 3"), ("stock", "corosync on node 3")]
+)
+def test_change_is_refused_while_a_member_cannot_receive_files(release, named):
+    cluster = make().with_old_release()
+    cluster.node("gamma").is_corosync = release == "stock"
+    cluster.start()
+    assert named in apply(cluster, PG).reasons[0]
+    assert files(cluster) == [DB] * 3
+
+
+def test_daemons_take_files_only_from_root_and_only_with_encryption(monkeypatch):
+    cluster = make()
+    gamma = cluster.node("gamma")
+    gamma.options = replace(gamma.options, encrypted=False)
+    started(cluster)
+    assert apply(cluster, PG, "gamma").reasons == (NOT_ENCRYPTED,)
+    assert apply(cluster, PG).nodes[2].errors == (NOT_ENCRYPTED,)
+    sender, answers = service(cluster.node("alpha")), []
+    sender._send(Commit(1, 1, ()))
+    sender._send(Copy((Revision(AMF_CONF, 1, PG, DB), Revision("../passwd", 1, "", None))))
+    cluster.node("alpha").carry_out()
+    cluster.pass_time(1)
+    assert [node.config_files.texts for node in cluster.nodes.values()][1:] == [
+        {AMF_CONF: PG},
+        {AMF_CONF: DB},
+    ]
+    monkeypatch.setattr(sender.context, "respond", lambda client, message: answers.append(message))
+    data = bytes(REQUEST_HEADER.size) + codec.pack(Change((File(AMF_CONF, OTHER),)))
+    for handler in sender.requests().values():
+        handler.handler(Client(1, 1, uid=1000, gid=0), data)
+    assert [RESPONSE_HEADER.unpack(one).error for one in answers] == [CsError.ACCESS] * 2
+
+
+class Step(NamedTuple):
+    """A change that alpha, beta or gamma requests, and the fault that follows it after `delay` seconds."""
+
+    proposer: str
+    is_invalid: bool = False
+    delay: float = 1.0
+    fault: str = "none"
+    victim: str = "gamma"
+    heals: bool = False
+
+
+def draw_steps(seed):
+    chance, names = random.Random(seed), NAMES[:3]
+    return [
+        Step(
+            chance.choice(names),
+            chance.random() < 0.25,
+            chance.uniform(0, 0.09),  # a change takes about this long
+            chance.choice(["crash", "power", "blackout", "partition", "none"]),
+            chance.choice(names),
+            chance.random() < 0.6,
+        )
+        for _ in range(4)
+    ]
+
+
+def broken_promises(steps):
+    """Play the steps, bring all nodes together again, and return the checker's findings."""
+    cluster, requests = started(), []
+    nodes = list(cluster.nodes.values())
+    for number, step in enumerate(steps):
+        proposer, victim = cluster.node(step.proposer), cluster.node(step.victim)
+        text = DB.replace("bin/db", f"bin/db {number}") + "# invalid on 2\n" * step.is_invalid
+        if proposer.serving:
+            requests.append((text, request(proposer, text)))
+        cluster.pass_time(step.delay)
+        if step.fault == "crash":
+            victim.end("crash")
+        elif step.fault == "partition":
+            cluster.partition([victim.nodeid], [one.nodeid for one in nodes if one is not victim])
+        for node in {"power": [victim], "blackout": nodes}.get(step.fault, ()):
+            node.power_off()
+        cluster.pass_time(3)  # enough for a new ring
+        if step.heals or number == len(steps) - 1:
+            cluster.heal()
+            start(cluster, "alpha", "beta", "gamma")
+    attempts = [Attempt(text, answers[0].result if answers else None) for text, answers in requests]
+    if "# invalid" in files(cluster)[0]:
+        # Beta was absent, and keeps its file rather than one that it could not start with.
+        assert "# invalid" not in files(cluster)[1]
+        attempts.append(Attempt(PG, apply(cluster, PG).result))
+    return list(violations(AMF_CONF, DB, attempts, cluster.nodes))
+
+
+@pytest.mark.parametrize(
+    "seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.matrix) for n in range(3, 20))]
+)
+def test_file_reaches_all_nodes_or_none_under_random_faults(seed):
+    assert broken_promises(draw_steps(seed)) == []
+
+
+MISSED = [Step("alpha", fault="crash"), Step("alpha")]
+MISSED_BEFORE_BLACKOUT = [MISSED[0], Step("alpha", fault="blackout")]
+
+
+def test_node_gets_a_missed_file_even_after_a_power_cut_of_all_nodes():
+    assert broken_promises(MISSED_BEFORE_BLACKOUT) == []
+
+
+def test_node_that_has_never_run_does_not_count_as_an_old_release():
+    cluster = make()
+    start(cluster, "alpha", "beta")
+    assert apply(cluster, PG).result is Result.APPLIED
+
+
+def commit_whatever_the_verdicts(self, new, decide=Round._decide):
+    if new is not None and any(one.errors for one in self._verdicts.values()):
+        self._send(Commit(self._proposal.serial, self._context.wall_time, ()))
+    decide(self, new)
+
+
+@pytest.mark.parametrize(
+    ("owner", "member", "fault", "steps", "promise"),
+    [
+        (Distribution, "_on_offer", lambda *_: None, MISSED, "all or nothing"),
+        (
+            Round,
+            "_decide",
+            commit_whatever_the_verdicts,
+            [Step("alpha", is_invalid=True)],
+            "nothing if refused",
+        ),
+        (Catalogue, "restore", lambda self: None, MISSED_BEFORE_BLACKOUT, "never lost"),
+    ],
+)
+def test_planted_fault_is_caught(monkeypatch, owner, member, fault, steps, promise):
+    monkeypatch.setattr(owner, member, fault)
+    assert any(one.startswith(promise) for one in broken_promises(steps))

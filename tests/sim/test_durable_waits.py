@@ -1,0 +1,49 @@
+"""When durable state has to wait for an operator, and when the checkers demand that it does not."""
+
+import pytest
+
+from aisexec.services.durable import agreement, view_change
+from aisexec.sim.checkers.standing import must_have_durable_state
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
+
+HEAD = "seed 1\nquorum provider=1\nkeys ckpt.durable=*\nheal 20\n0 start 1\n0 start 2\n"
+OPEN = "16 use 1 12 ckpt\n16 ckpt.open 1 12 one end\n"
+TWO, THREE = "nodes 1 2\n" + HEAD, "nodes 1 2 3\n" + HEAD
+NEW_DISK = "6 lose 2\n7 unplug 1\n10 start 1\n10 start 2\n"
+
+
+def resume_anyway(monkeypatch):
+    monkeypatch.setattr(agreement, "decide", lambda *all: view_change.decide(*all)._replace(may_resume=True))
+
+
+@pytest.mark.parametrize("plan", [TWO + NEW_DISK, THREE], ids=["half of the disks", "never complete"])
+def test_nodes_that_cannot_know_may_wait(plan):
+    result = run(parse(plan + OPEN))
+    assert not result.what
+    assert not must_have_durable_state(result.history)
+
+
+def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
+    """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one."""
+    plan = TWO + (
+        "1 use 2 11 ckpt\n1 ckpt.open 2 11 one end\n1 ckpt.create 2 11 a 20 end\n"
+        "2 stall 1 0.9\n2.1 ckpt.overwrite 2 11 a 1 20\n2.5 unplug 1\n3 start 1\n3 stall 1 4.5\n"
+        "5.5 use 2 13 ckpt\n5.5 ckpt.open 2 13 one end\n5.5 ckpt.create 2 13 b 20 end\n"
+    ) + NEW_DISK + OPEN  # fmt: skip
+    assert not run(parse(plan)).what
+    resume_anyway(monkeypatch)
+    assert run(parse(plan)).what.startswith("durable checkpoints")
+
+
+@pytest.mark.parametrize("faults", [NEW_DISK, "6 unplug 3\n"], ids=["new disk", "absent node"])
+def test_needless_wait_is_found(faults, monkeypatch):
+    def wait_for_all(replicas, present, configured):
+        decision = view_change.decide(replicas, present, configured)
+        with_view = sum(one.view is not None for one in replicas.values())
+        return decision._replace(may_resume=decision.may_resume and with_view in (0, 3))
+
+    plan = parse(THREE + "0 start 3\n" + faults + OPEN)
+    assert not run(plan).what
+    monkeypatch.setattr(agreement, "decide", wait_for_all)
+    assert run(plan).what.startswith("answers")

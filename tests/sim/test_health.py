@@ -1,0 +1,255 @@
+"""The health model, and what `aisctl status` makes of it, in situations where a status could mislead."""
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec.icmap import text
+from aisexec.services.amf.limits import HEALTH_UNITS_MAX
+from aisexec.services.amf.model import Kind
+from aisexec.services.votequorum.options import QuorumOptions
+from aisexec_ipc.health import ClusterHealth, Health, NodeState, Release
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.votes import TieBreaker
+from tests.harness.failover import NAMES, Failover
+from tools.amf import command
+from tools.health import takeover_delay
+
+WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
+DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"
+PAIRED = WEB.replace("}", " nodes = alpha beta\n}")
+TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
+FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
+
+
+def started(conf=WEB, *arguments, **options):
+    cluster = Failover(conf, *arguments, **options)
+    for node in cluster.nodes.values():
+        node.options = replace(node.options, names=dict(zip(cluster.nodes, NAMES, strict=False)))
+    assert cluster.start().runs(conf.split()[1], "alpha")
+    cluster.pass_time(2)
+    return cluster
+
+
+def service(cluster, at="alpha"):
+    return cluster.health(at).services[0]
+
+
+@pytest.fixture
+def status(capsys, monkeypatch):
+    """Return a function that runs `aisctl status` on a simulated node."""
+    monkeypatch.setattr(command, "name_of_cluster", lambda: "demo")
+
+    def run(cluster, at="alpha", *, as_json=False):
+        amf = SimpleNamespace(entities=lambda: cluster.rows(at=at), health=lambda: cluster.health(at))
+        code = command.status(amf, SimpleNamespace(entity=None, json=as_json, watch=False))
+        return code, capsys.readouterr().out
+
+    return run
+
+
+def test_healthy_cluster_looks_the_same_from_every_node(status):
+    cluster = started()
+    for name in NAMES[:3]:
+        health = cluster.health(name)
+        assert (health.here, health.state, health.summary) == (name, Health.HEALTHY, "healthy")
+        assert (health.services[0].active, health.services[0].standby) == (("alpha",), ("beta",))
+        assert ClusterHealth.from_json(json.loads(json.dumps(health.as_json()))) == health
+    code, output = status(cluster, as_json=True)
+    assert (code, json.loads(output)["state"]) == (0, "fine")
+    assert json.loads(output).keys() == {"cluster", "state", "nodes", "services", "warnings", "health"}
+
+
+def test_unreachable_virtual_ip_is_a_failure(status):
+    cluster = started()
+    for name in NAMES[:3]:
+        cluster.node(name).guard.health.set_carrier("eth1", is_up=False)
+    cluster.pass_time(3)
+    assert cluster.running("web") == ["alpha"]
+    assert service(cluster, "gamma").reason == "Its virtual IP on alpha is unreachable: eth1 has no carrier."
+    assert status(cluster, "gamma")[0] == 2
+
+
+def test_virtual_ip_on_no_node_is_a_failure(status):
+    cluster = started()
+    for name in NAMES[:3]:
+        cluster.node(name).guard.inject("fail", "web", 100)
+    cluster.node("alpha").guard.kill("web")
+    assert cluster.wait(lambda: all(unit.fault for unit in cluster.engine().table.units), 90.0)
+    assert cluster.running("web", "address") == []
+    assert "no node can run it" in service(cluster).reason
+    assert status(cluster)[0] == 2
+
+
+def test_failing_check_degrades_the_service_on_all_nodes_until_it_passes(status):
+    cluster = started(DB.replace("OPTION", "fall = 30"))
+    cluster.node("alpha").guard.inject("ill", "db", 15)
+    cluster.pass_time(2)
+    assert service(cluster, "beta").state is Health.DEGRADED
+    cluster.node("gamma").guard.restart("kill")
+    cluster.pass_time(6)
+    assert "check" in service(cluster, "gamma").reason
+    assert status(cluster, "gamma")[0] == 1
+    cluster.pass_time(10)
+    assert status(cluster, "gamma")[0] == 0
+
+
+@pytest.mark.parametrize("obstacle", ["maintenance", "stuck"])
+def test_failed_check_is_a_failure_even_if_the_service_cannot_be_restarted(status, obstacle):
+    cluster = started(DB.replace("OPTION", ""))
+    if obstacle == "maintenance":
+        assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+        assert service(cluster).state is Health.DEGRADED
+    else:
+        cluster.node("alpha").guard.inject("stuck", "db", 4)
+    cluster.node("alpha").guard.inject("ill", "db", 3)
+    cluster.pass_time(3)
+    assert service(cluster, "beta").state is Health.FAILED
+    assert status(cluster, "beta")[0] == 2
+    cluster.order(Operation.MAINTENANCE_OFF, "cluster")
+    cluster.pass_time(10)
+    assert status(cluster, "beta")[0] == 0
+
+
+def test_service_that_runs_twice_is_a_failure(status):
+    cluster = Failover("service vm {\n unit = vm.service\n}\n").start()
+    assert cluster.engine().table.cluster.units[0].components[0].kind is Kind.COMMANDS
+    assert cluster.wait(lambda: cluster.engine().table.actives(0), 20.0)
+    cluster.node("beta").power_off()
+    cluster.settle([1, 3])
+    cluster.node("beta").guard.by_systemd["vm.service"] = False
+    cluster.node("beta").start()
+    cluster.settle([1, 2, 3])
+    cluster.pass_time(5)
+    vm = service(cluster, "gamma")
+    assert vm.reason.startswith("It may be running twice, on alpha, beta")
+    assert vm.next_step == "Stop it by hand on beta."
+    assert status(cluster)[0] == 2
+
+
+def test_cut_off_node_claims_nothing_about_the_others(status):
+    cluster = started()
+    cluster.pass_time(5)
+    cut_at = cluster.engine().context.wall_time / 1e9
+    cluster.partition([1], [2, 3])
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(1)
+    health = cluster.health()
+    web = health.services[0]
+    assert (web.state, web.active, health.exit_status) == (Health.UNKNOWN, (), 3)
+    assert web.next_step.startswith("Do not start it by hand.")
+    assert web.since == pytest.approx(cut_at, abs=1)
+    assert [node.state for node in health.nodes[1:]] == [NodeState.UNKNOWN] * 2
+    assert (health.durable.state, "no quorum" in health.durable.reason) == (Health.FAILED, True)
+    code, output = status(cluster)
+    assert (code, "nowhere" in output, "state on beta, gamma unknown" in output) == (2, False, True)
+    assert "web is not active on any node." not in cluster.why("web")
+    assert [row.note for row in cluster.what_if("beta")] == ["unknown: this node has no quorum"]
+    assert service(cluster, "beta").active == ("beta",)
+
+
+def test_dead_node_is_not_called_active_and_is_lost_since_it_died(status):
+    cluster = started(WEB, 2, quorum=TWO)
+    assert "fail over only after" in cluster.health().warnings[0]
+    cluster.pass_time(5)
+    died_at = cluster.engine().context.wall_time / 1e9
+    cluster.node("alpha").power_off()
+    cluster.settle([2])
+    cluster.pass_time(5)
+    assert "alpha (first choice): active" not in cluster.why("web", at="beta")
+    web = service(cluster, "beta")
+    assert (web.state, web.active, web.may_lose_data) == (Health.UNKNOWN, (), True)
+    assert "confirm-off alpha" in web.next_step
+    assert "data can be lost" in web.next_step
+    (row,) = (one for one in json.loads(status(cluster, "beta", as_json=True)[1])["services"][0]["nodes"]
+              if one["node"] == "alpha")  # fmt: skip
+    assert (row["role"], row["since"]) == ("lost", pytest.approx(died_at, abs=1))
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(1)
+    assert cluster.health("beta").summary == "web: degraded; alpha: off"
+
+
+def tie_breaker(which):
+    return QuorumOptions(tie_breaker=which, configured_tie_breaker=which)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "keys", "quorum", "note", "release"),
+    [
+        (2, FENCE, TWO, "beta", Release.FENCE),
+        (2, {}, TWO, "nobody until alpha is confirmed off; then beta", Release.OPERATOR),
+        (2, {"amf.two_node_takeover": text("yes")}, TWO, "beta", Release.TIME),
+        (2, {}, QuorumOptions(), "nobody: there is no quorum", Release.TIME),
+        (2, {}, tie_breaker(TieBreaker.HIGHEST), "beta", Release.TIME),
+        (2, {}, tie_breaker(TieBreaker.LOWEST), "nobody: there is no quorum", Release.TIME),
+        (3, {}, None, "beta", Release.TIME),
+    ],
+)
+def test_what_if_predicts_what_then_happens(nodes, keys, quorum, note, release):
+    cluster = started(WEB, nodes, keys, quorum=quorum)
+    (row,) = cluster.what_if("alpha")
+    assert (row.note, row.presence) == (note, release)
+    assert ("fencing" in takeover_delay(row)) is (release is Release.FENCE)
+    assert ("no quorum" in service(cluster).reason) is ("no quorum" in note)
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta", within=15) is bool(row.nodeid)
+
+
+def test_what_if_knows_of_maintenance():
+    cluster = started(PAIRED)
+    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
+    assert [row.note for row in cluster.what_if("alpha")] == ["nobody: beta is in maintenance"]
+
+
+def test_locked_standby_is_listed_and_degrades_the_service(status):
+    cluster = started(PAIRED)
+    assert status(cluster)[1].startswith("demo: quorate, 3 of 3 nodes")
+    assert cluster.order(Operation.LOCK, "beta") == "OK"
+    cluster.pass_time(1)
+    web = service(cluster)
+    assert web.reason == "It has no failover target (beta is on standby)."
+    assert web.next_step == "Run: aisctl node unstandby beta"
+    code, output = status(cluster)
+    assert (code, "beta: standby." in output) == (1, True)
+
+
+def test_loss_of_a_node_that_only_votes_is_shown(status):
+    cluster = started(PAIRED)
+    cluster.node("gamma").power_off()
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    assert service(cluster).next_step == "Bring gamma back into the cluster."
+    code, output = status(cluster)
+    assert (code, output.startswith("demo: quorate, 2 of 3 nodes")) == (1, True)
+
+
+def test_failure_notes_disappear_after_recovery(status):
+    cluster = started()
+    cluster.node("alpha").guard.kill("web")
+    cluster.pass_time(2)
+    assert [row.note for row in cluster.rows() if row.note] == []
+    assert "alpha (first choice): active" in cluster.why("web")
+    assert status(cluster)[0] == 0
+
+
+def test_services_that_are_stopped_on_purpose_need_no_attention():
+    app = "service app {\n run = /bin/app\n with = web\n}\n"
+    cluster = started(WEB + app + "service old {\n run = /bin/old\n enabled = no\n}\n")
+    assert [one.state for one in cluster.health().services] == [Health.HEALTHY] * 2 + [Health.STOPPED]
+    assert cluster.order(Operation.LOCK, "web") == "OK"
+    cluster.pass_time(1)
+    health = cluster.health()
+    assert (health.summary, health.exit_status) == ("healthy; web, app, old: stopped", 0)
+
+
+def test_many_services_are_judged_in_bounded_pages(monkeypatch):
+    names = [f"s{number}" for number in range(100)]
+    cluster = Failover("".join(f"service {name} {{\n run = /bin/true\n}}\n" for name in names)).start()
+    observer, pages = cluster.engine().health, []
+    judge = observer.cluster
+    monkeypatch.setattr(observer, "cluster", lambda page: pages.append(len(page)) or judge(page))
+    assert [one.name for one in cluster.health().services] == names
+    assert max(pages) <= HEALTH_UNITS_MAX // 3 + 1

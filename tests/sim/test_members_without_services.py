@@ -1,0 +1,105 @@
+"""Members that keep no table or have yet to report: they vouch for nothing, and stop no healthy service."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.services.amf.cluster.config_mismatch import ConfigMismatch
+from aisexec.services.amf.model import NOTHING
+from aisexec.services.definitions.engine import Definitions
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.term import Knowledge
+from aisexec.sim.cluster.history import Notified
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness.failover import Failover
+from tests.sim.test_amf_stops import FENCE
+from tests.sim.test_what_still_runs import AGENT, PAIR, PROGRAM, service, started
+
+
+def remove_file(cluster, *names):
+    for node in map(cluster.node, names):
+        node.options = replace(node.options, amf=NOTHING)
+    return cluster
+
+
+def ledger(cluster, name):
+    return cluster.node(name).executive.services[Ledger.id]
+
+
+def events(cluster, name):
+    found = (one for one in cluster.history.records if isinstance(one, Notified))
+    found = (one for one in found if one.event in ("runs", "ended") and one.content[0].endswith(f"={name}"))
+    return [(one.event, one.incarnation[0]) for one in found]
+
+
+def upgrade(cluster, name):
+    cluster.node(name).guard.restart("upgrade")
+    cluster.pass_time(3)
+
+
+def test_witnesses_without_a_table_do_not_make_an_outdated_one_current():
+    text = service("vm", AGENT, "beta alpha") + service("web", PROGRAM, "beta alpha")
+    cluster = remove_file(Failover(text, nodes=4), "gamma", "delta").start()
+    cluster.pass_time(5)
+    cluster.node("beta").guard.inject("slow", "vm", 1000)
+    cluster.partition([2], [1, 3, 4])
+    cluster.pass_time(15.5)
+    assert cluster.running("web") == ["alpha"]
+    cluster.partition([1], [2, 3, 4])
+    cluster.pass_time(2)
+    assert ledger(cluster, "beta").term.knowledge is Knowledge.BLIND
+
+
+def test_voter_and_a_node_with_the_table_cover():
+    cluster = remove_file(Failover(service("web", PROGRAM, "alpha beta")), "gamma").start()
+    cluster.pass_time(5)
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta")
+    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
+    cluster.node("alpha").start()
+    cluster.settle([1, 2, 3])
+    cluster.pass_time(1)
+    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
+
+
+@pytest.mark.parametrize(("last", "more"), [("gamma", {"keys": FENCE}), ("beta", PAIR)])
+def test_upgrade_passes_an_old_member_without_a_file_that_never_reports(monkeypatch, last, more):
+    cluster = remove_file(Failover(service("web", PROGRAM), **more), last).start()
+    cluster.pass_time(5)
+    old = cluster.node(last)
+    old.leave()
+    cluster.pass_time(1)
+    old.missing_services = frozenset({Ledger.id, Definitions.id})
+    old.start()
+    cluster.pass_time(8)
+    monkeypatch.setattr(ConfigMismatch, "send_idle", lambda self: None)
+    upgrade(cluster, "alpha")
+    assert cluster.wait(lambda: cluster.engine().table.may_assign, 10)
+    cluster.pass_time(5)
+    assert events(cluster, "web") == [("runs", 1)]
+
+
+def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited():
+    cluster = started(service("vm", AGENT) + service("web", PROGRAM, "gamma beta"))
+    cluster.node("alpha").guard.inject("stuck", "vm", 12)
+    cluster.reload(service("web", PROGRAM, "gamma beta"))
+    cluster.pass_time(1)
+    upgrade(cluster, "gamma")
+    cluster.pass_time(4)
+    assert cluster.engine("gamma").status.awaited == {1}
+    assert events(cluster, "web") == [("runs", 3)]
+    cluster.partition([3], [1, 2])
+    assert cluster.wait(lambda: ("ended", 3) in events(cluster, "web"), 5)
+    assert events(cluster, "web")[:2] == [("runs", 3), ("ended", 3)]
+
+
+def test_mismatched_node_is_leased_after_maintenance():
+    cluster = started(service("web", PROGRAM))
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    upgrade(remove_file(cluster, "gamma"), "gamma")
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
+    assert cluster.wait(lambda: Use.SERVICES not in ledger(cluster, "beta")._leases.records[3].unleased, 5)

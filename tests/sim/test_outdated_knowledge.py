@@ -1,0 +1,203 @@
+"""Old stop times, empty tables, inherited leases and dropped locks never lead to two holders."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.icmap import u32
+from aisexec.services.amf.cluster.hello import Handshake
+from aisexec.services.amf.cluster.service_lease import ServiceLease
+from aisexec.services.amf.cluster.stop_times import StopTimes
+from aisexec.services.lck.engine import Lck
+from aisexec.services.ledger.engine import Ledger
+from aisexec.sim.checkers.registry import ALL
+from aisexec.sim.cluster.run import Simulation, run
+from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.amf import cluster as workload
+
+ONE_HOLDER = [checker for checker in ALL if "judge" in checker.__code__.co_names]
+THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"
+STARTED = "0 start 1\n0 start 2\n0 start 3\n"
+PROGRAM = workload.Component("program", workload.Kind.PROGRAM, instantiate=("/bin/program",))
+
+RELOADED = f"""{THREE}heal 32
+{STARTED}2 use 1 10 amf
+3 amf.slow 1 10 six 100
+5 partition 1/2,3 27
+"""
+
+EMPTY_TABLE = f"""{THREE}heal 20
+{STARTED}1 use 2 10 amf
+2 unplug 1
+2 unplug 2
+2 unplug 3
+3 start 1
+3 start 2
+5 partition 1/2,3 10
+5.5 start 3
+15 crash 2
+15 crash 3
+15.5 start 2
+15.1 start 3
+"""
+
+GROWN = f"""{THREE}heal 20
+0 start 1
+0 partition 1/2,3 20
+3 use 1 10 amf
+5 amf.restart 1 10 upgrade
+7 start 2
+7 start 3
+"""
+
+DROPPED_LOCK = """
+seed 1
+nodes 1 2 3
+quorum provider=1
+heal 12
+0 start 1
+0 start 2
+0 start 3
+1 use 1 11 lck
+1 lck.open 1 11 one
+1 lck.lock 1 11 exclusive 5
+3 partition 1/2,3 8
+"""
+
+
+def define(nodes, step, digest, hosts=(1, 2, 3)):
+    """Return an edit that gives these nodes an amf.conf with one service."""
+    listed = tuple(workload.Node(f"node{nodeid}", nodeid) for nodeid in hosts)
+    empty = workload.Cluster(digest=digest, startup=1.0, nodes=listed)
+    cluster = workload.with_service(empty, "six", listed, (step,))
+
+    def edit(network):
+        for nodeid in nodes:
+            network.nodes[nodeid].options = replace(network.nodes[nodeid].options, amf=cluster)
+
+    return edit
+
+
+def agent(stop):
+    times = workload.Times(instantiate=0.0, terminate=stop)
+    return replace(workload.REPLICA, name="agent", standby=False, promotes=False, times=times)
+
+
+@pytest.fixture
+def outcome(monkeypatch):
+    """Return a function that runs a plan with edits of the nodes' files, and returns the violation."""
+    construct = Simulation.__init__
+
+    def perform(plan, first, later=()):
+        def edited(simulation, *arguments, **more):
+            construct(simulation, *arguments, **more)
+            network = simulation.network
+            first(network)
+            for time, edit in later:
+                network.at(time, lambda edit=edit: edit(network))
+
+        monkeypatch.setattr(Simulation, "__init__", edited)
+        result = run(parse(plan), checkers=ONE_HOLDER)
+        assert not result.crash
+        return result.what
+
+    return perform
+
+
+@pytest.mark.parametrize(
+    ("steps", "edited_at", "nodes"),
+    [
+        ("10.1 reload 2", 10, (2, 3)),
+        ("4.999 reload 2", 4.9, (1, 2, 3)),
+        ("10.1 reload 2\n11 crash 2\n11 crash 3\n11.2 start 2\n11.2 start 3", 10, (2, 3)),
+    ],
+    ids=["isolated", "race", "restarted"],
+)
+def test_shorter_stop_time_does_not_count_for_a_node_that_has_the_longer_one(
+    outcome, steps, edited_at, nodes
+):
+    edits = [(edited_at, define(nodes, agent(2.0), 2))]
+    assert not outcome(RELOADED + steps, define((1, 2, 3), agent(20.0), 1), edits)
+
+
+def test_service_runs_twice_if_stop_times_are_not_compared(outcome, monkeypatch):
+    monkeypatch.setattr(StopTimes, "digest", lambda self, nodeid: 1)
+    edits = [(10, define((2, 3), agent(2.0), 2))]
+    assert outcome(RELOADED + "10.1 reload 2", define((1, 2, 3), agent(20.0), 1), edits)
+
+
+def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
+    files = define((1, 2, 3), PROGRAM, 1)
+    assert not outcome(EMPTY_TABLE, files)
+    monkeypatch.setattr(Handshake, "start", lambda self, members, without_services: None)
+    assert outcome(EMPTY_TABLE, files)
+
+
+def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(outcome, monkeypatch):
+    saved = {}
+
+    def alone(network):
+        define((1, 2, 3), PROGRAM, 1)(network)
+        node = network.nodes[1]
+        options = saved["grown"] = node.options
+        others = ("nodelist.node.1.", "nodelist.node.2.")
+        keys = {key: value for key, value in options.keys.items() if not key.startswith(others)}
+        node.options = replace(
+            options,
+            addresses={1: options.addresses[1]},
+            quorum=replace(options.quorum, expected_votes=1),
+            keys=keys | {"quorum.expected_votes": u32(1)},
+        )
+        define((1,), PROGRAM, 9, hosts=(1,))(network)
+
+    def grow(network):
+        network.nodes[1].options = saved["grown"]
+
+    assert not outcome(GROWN, alone, [(4, grow)])
+    monkeypatch.setattr(ServiceLease, "_limit_inherited_lease", lambda self: None)
+    assert outcome(GROWN, alone, [(4, grow)])
+
+
+def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome):
+    announced = []
+
+    def sample(network):
+        services = network.nodes[1].executive.services
+        announced.append((services[Lck.id].counters()["lost"], services[Lck.id]._ledger._hello()))
+
+    samples = [(2 + tenths / 10, sample) for tenths in range(90)]
+    assert not outcome(DROPPED_LOCK, lambda network: None, samples)
+    assert not any(hello.stopping_ms for lost, hello in announced if not lost)
+    after_loss = [hello.stopping_ms for lost, hello in announced if lost]
+    assert all(after_loss[:9])
+    assert not after_loss[11]
+
+
+LEFT_AFTER_CRASH = """
+seed 1
+nodes 1 2 3
+quorum provider=1
+heal 9
+0 start 1
+0 start 2
+0 start 3
+4 use 3 11 lck
+4 lck.open 3 11 one
+4 lck.hold 3 11 1000
+6 crash 3
+6.02 start 3
+6.12 lose 2
+6.14 start 2
+6.2 use 2 12 lck
+6.2 lck.open 2 12 one
+6.2 lck.hold 2 12 1000
+6.3 leave 3
+"""
+
+
+def test_clients_of_a_crashed_daemon_keep_their_second_when_the_node_leaves(outcome, monkeypatch):
+    assert not outcome(LEFT_AFTER_CRASH, lambda network: None)
+    monkeypatch.setattr(Ledger, "_stopping_ms", 0)
+    assert outcome(LEFT_AFTER_CRASH, lambda network: None)

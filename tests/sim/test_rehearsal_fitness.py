@@ -1,0 +1,34 @@
+"""A rehearsal pulls the links of virtual IPs, and makes node checks fail."""
+
+import pytest
+
+from aisexec.sim.rehearsal.failures import Failure, single
+from aisexec.sim.rehearsal.model import read
+from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
+from tests.sim.test_rehearsal import cluster
+
+AMF = """\
+node_check gateway {
+    ping = 192.0.2.254
+}
+service db {
+    run = /usr/bin/db
+    address = 192.0.2.9/24 eth1
+    node_checks = gateway
+}
+"""
+
+
+@pytest.mark.parametrize(
+    ("failure", "after"),
+    [
+        (Failure("carrier", (1,)), 2),
+        (Failure("node check", (1,), "db"), 2),
+        (Failure("node check", (1, 2, 3), "db"), 1),
+    ],
+)
+def test_service_moves_only_to_a_fitter_node(failure, after):
+    files = cluster("alpha beta gamma", AMF)
+    assert failure in single(read(files)[1], ())
+    effect = perform(Setting(files), Scenario((failure,))).effect("db")
+    assert (effect.after, effect.dead, effect.downtime > 0) == ((after,), False, after != 1)

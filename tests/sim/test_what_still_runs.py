@@ -1,0 +1,252 @@
+"""Services that outlive their definition or their daemon: slow stops, stuck strays, returns to corosync."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from aisexec.services.amf.model import NOTHING
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.cluster.history import Notified
+from aisexec_ipc.layouts.amf import Operation
+from tests.harness import failover
+from tests.harness.failover import Failover, described
+
+AGENT = "agent = ocf:sim:VirtualDomain\n stop = 15s"
+PROGRAM = "run = /usr/bin/vm"
+UNIT = "unit = db.service"
+PAIR = {"nodes": 2, "quorum": QuorumOptions(two_node=True)}
+
+
+def service(name, step, nodes=""):
+    return f"service {name} {{\n {step}\n {nodes and 'nodes = ' + nodes}\n}}\n"
+
+
+def started(text, **more):
+    cluster = Failover(text, **more).start()
+    cluster.pass_time(5)
+    return cluster
+
+
+def restart(cluster, *, as_corosync=False):
+    alpha = cluster.node("alpha")
+    alpha.end("crash")
+    cluster.pass_time(0.2)
+    alpha.is_corosync = as_corosync
+    alpha.start()
+    cluster.pass_time(1.5)
+
+
+def prevent_stop(cluster, name, seconds):
+    for fault in ("stuck", "wedged"):
+        cluster.node("alpha").guard.inject(fault, name, seconds)
+
+
+def recorded_stop(cluster):
+    return cluster.node("beta").executive.services[Ledger.id].recorded_stop(1)
+
+
+@pytest.mark.parametrize(
+    ("new", "restarts"),
+    [
+        pytest.param(service("vm", PROGRAM), False, id="replaced"),
+        pytest.param(service("vm", PROGRAM), True, id="replaced, restart"),
+        pytest.param(service("vm", AGENT.replace("15s", "2s")), True, id="shorter, restart"),
+        pytest.param(service("vm", AGENT, "beta gamma"), False, id="moved"),
+    ],
+)
+def test_stop_time_is_lowered_when_the_old_component_has_stopped_and_no_sooner(new, restarts):
+    cluster = started(service("vm", AGENT) + service("web", PROGRAM))
+    prevent_stop(cluster, "vm", 35)
+    cluster.reload(new + service("web", PROGRAM))
+    if restarts:
+        restart(cluster)
+    cluster.pass_time(32)
+    assert recorded_stop(cluster) == (15, 0)
+    assert cluster.wait(lambda: recorded_stop(cluster)[0] <= 2 and recorded_stop(cluster)[1], 30)
+
+
+def test_service_does_not_move_while_its_removed_step_is_an_orphan():
+    kept = "address = 192.0.2.50/24"
+    cluster = started(service("vm", f"{kept}\n {AGENT}") + service("db", AGENT, "alpha beta"))
+    prevent_stop(cluster, "vm", 1000)
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    prevent_stop(cluster, "db", 1000)
+    cluster.reload(service("vm", kept) + service("db", AGENT, "beta"))
+    restart(cluster)
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha", at="beta") == "OK"
+    assert cluster.order(Operation.SI_SWAP, "vm", "beta", at="beta") == "OK"
+    cluster.pass_time(8)
+    events = (one for one in cluster.history.records if isinstance(one, Notified) and one.event == "runs")
+    assert {one.incarnation[0] for one in events if one.content[0].endswith("=vm")} == {1}
+    assert cluster.running("vm", "VirtualDomain") == ["alpha"]
+
+
+@pytest.mark.parametrize(
+    "new",
+    [service("db", UNIT, "alpha"), service("db2", UNIT), service("db", PROGRAM, "alpha beta gamma")],
+    ids=["moved", "renamed", "replaced"],
+)
+def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
+    cluster = Failover(service("db", UNIT) + service("web", PROGRAM))
+    strays = [cluster.node(name).guard.by_systemd for name in ("beta", "gamma")]
+    for units in strays:
+        units["db.service"] = False
+    cluster.start().pass_time(8)
+    before = len(cluster.history.records)
+
+    def has_started():
+        events = (one for one in cluster.history.records[before:] if isinstance(one, Notified))
+        return any(one.event == "runs" and "safApp=db" in one.content[0] for one in events)
+
+    cluster.reload(new + service("web", PROGRAM))
+    cluster.pass_time(8)
+    restart(cluster)  # a new ring makes the nodes compare the table with what they run
+    cluster.pass_time(5)
+    assert not has_started()
+    for units in strays:
+        units["db.service"] = True
+    assert cluster.wait(has_started, 20)
+
+
+def test_node_that_returns_as_corosync_keeps_its_services_for_its_lease_and_stop_time():
+    cluster = started(service("vm", AGENT))
+    cluster.node("alpha").guard.inject("slow", "vm", 1000)
+    restart(cluster, as_corosync=True)
+    assert "returned as corosync" in cluster.why("vm", at="beta")[-1]
+    assert not cluster.wait(lambda: "beta" in cluster.running("vm", "VirtualDomain"), 14)
+    assert cluster.wait(lambda: cluster.running("vm", "VirtualDomain") == ["beta"], 15)
+
+
+@pytest.mark.parametrize("case", ["maintenance", "two_node", "two_node, blind", "leaves again"])
+def test_unleased_node_that_returns_as_corosync_needs_an_operator(case):
+    cluster = started(service("vm", PROGRAM), **(PAIR if "two_node" in case else {}))
+    if "two_node" not in case:
+        assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+        cluster.pass_time(1)
+    if "blind" in case:
+        cluster.node("beta").power_off()
+    restart(cluster, as_corosync=True)
+    if "blind" in case:
+        cluster.node("beta").start()
+    cluster.pass_time(5)
+    if "two_node" not in case:
+        assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    if case == "leaves again":
+        cluster.node("alpha").end("crash")
+    assert not cluster.wait(lambda: "beta" in cluster.running("vm"), 20)
+    assert "aisctl node confirm-off alpha" in cluster.why("vm", at="beta")[-1]
+    cluster.node("alpha").power_off()
+    if case != "leaves again":
+        cluster.node("alpha").start()
+    cluster.pass_time(5)
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert cluster.wait(lambda: "beta" in cluster.running("vm"), 20)
+
+
+@pytest.mark.parametrize("more", [{}, PAIR], ids=["three", "two_node"])
+def test_clean_return_to_corosync_blocks_nothing(more):
+    cluster = started(service("vm", PROGRAM), **more)
+    alpha, beta = cluster.node("alpha"), cluster.node("beta")
+    alpha.leave()
+    assert cluster.runs("vm", "beta")
+    assert cluster.wait(lambda: not alpha.up, 10)
+    alpha.is_corosync = True
+    alpha.start()
+    cluster.pass_time(3)
+    assert "corosync" not in " ".join(cluster.why("vm", at="beta"))
+    beta.leave()
+    assert cluster.wait(lambda: not beta.up, 10)
+    beta.start()
+    cluster.pass_time(5)
+    assert cluster.wait(lambda: cluster.running("vm"), 30)
+
+
+def crash_during_slow_stop(text, new):
+    """Let alpha's daemon crash, and reload the others while its guard is still stopping `vm`."""
+    cluster = started(text)
+    for fault in ("slow", "stuck"):
+        cluster.node("alpha").guard.inject(fault, "vm", 1000)
+    cluster.node("alpha").end("crash")
+    cluster.pass_time(1.5)
+    cluster.reload(new, at="beta")
+    return cluster
+
+
+def assert_moves_only_after_stop(cluster):
+    def hosts():
+        return cluster.running("vm", "VirtualDomain")
+
+    assert hosts() == ["alpha"]
+    assert cluster.wait(lambda: hosts() != ["alpha"], 30)
+    assert hosts() == []
+    assert cluster.wait(hosts, 30)
+
+
+def test_node_does_not_report_its_orphans_stopped_before_its_guard_has_reported():
+    cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
+    cluster.pass_time(3.5)
+    cluster.node("alpha").start()
+    cluster.pass_time(1.5)
+    cluster.partition([1], [2, 3])
+    assert_moves_only_after_stop(cluster)
+
+
+def test_claim_does_not_erase_an_orphan_that_still_runs():
+    cluster = crash_during_slow_stop(service("vm", AGENT), service("vm", AGENT, "beta gamma"))
+    cluster.node("alpha").start()
+    cluster.pass_time(0.4)
+    cluster.reload(service("vm", AGENT, "beta alpha gamma"))
+    assert_moves_only_after_stop(cluster)
+
+
+def test_member_stays_a_suspect_although_no_service_is_defined(monkeypatch):
+    cluster = started(service("vm", AGENT))
+    cluster.node("alpha").guard.inject("slow", "vm", 1000)
+    cluster.node("alpha").end("crash")
+    cluster.pass_time(1.5)
+    monkeypatch.setattr(
+        failover, "described", lambda text, count: described(text, count) if text else NOTHING
+    )
+    cluster.reload("", at="beta")
+    cluster.pass_time(3)
+    for name in ("beta", "gamma"):
+        cluster.node(name).end("crash")
+    cluster.pass_time(0.2)
+    for node in cluster.nodes.values():
+        node.start()
+    cluster.pass_time(1.5)
+    cluster.partition([1], [2, 3])
+    cluster.pass_time(2)
+    cluster.reload(service("vm", AGENT), at="beta")
+    assert_moves_only_after_stop(cluster)
+
+
+def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
+    cluster = started(service("vm", AGENT.replace("15s", "3s")), **PAIR)
+    cluster.node("alpha").guard.inject("stuck", "vm", 20)
+    cluster.node("alpha").options = replace(cluster.node("alpha").options, amf=NOTHING)
+    for node in cluster.nodes.values():
+        node.end("crash")
+    cluster.pass_time(0.2)
+    for node in cluster.nodes.values():
+        node.start()
+    assert cluster.wait(lambda: cluster.node("beta").executive.services[Ledger.id].failed_stops == {1}, 10)
+    assert_moves_only_after_stop(cluster)
+
+
+def test_stray_stays_an_orphan_when_a_reload_gives_its_service_back_to_the_node():
+    cluster = Failover(service("db", UNIT))
+    strays = [cluster.node(name).guard.by_systemd for name in ("beta", "gamma")]
+    for units in strays:
+        units["db.service"] = False
+    cluster.start().pass_time(8)
+    for nodes in ("alpha", "alpha beta gamma"):
+        cluster.reload(service("db", UNIT, nodes))
+        cluster.pass_time(4)
+        assert not cluster.engine().table.actives(0)
+    for units in strays:
+        units["db.service"] = True
+    assert cluster.wait(lambda: cluster.engine().table.actives(0), 20)

@@ -1,0 +1,63 @@
+"""Work queues under random faults, and the retention of durable queues."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.sim.checkers.calls import snapshots_of
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.faults import make_plan
+from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.msg.deliveries import deliveries
+
+UNREAD = """
+seed 1
+nodes 1 2
+quorum provider=1
+keys msg.durable=*
+heal 12.0
+0.0 start 1
+0.0 start 2
+4.0 use 1 5001 msg
+4.0 use 2 5002 msg
+4.0 msg.open 1 5001 unread 1000 1
+4.0 msg.open 2 5002 empty 1000 1
+5.0 msg.send 1 5001 unread 2 20 1
+6.0 msg.close 1 5001
+6.0 msg.close 2 5002
+"""
+
+TWO_OF_THREE = """
+seed 2
+nodes 1 2 3
+quorum provider=1
+heal 12.0
+0.0 start 1
+0.0 start 2
+4.0 use 1 5001 msg
+4.0 msg.work 1 5001 chores 1 30 0
+5.0 msg.put 1 5001 1 20
+5.0 msg.take 1 5001 1 0 ack
+"""
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_workers_compete_for_jobs_under_faults(seed: int) -> None:
+    result = run(make_plan(seed, nodes=3, profile="jobs"))
+    assert not result.failed, result.what
+    assert any(one.event.content[-1] > 1 for one in deliveries(result.history)), "no job was delivered again"
+
+
+@pytest.mark.parametrize("third", ["", "0.0 corosync 3\n0.0 start 3"], ids=["never seen", "corosync"])
+def test_work_queue_needs_no_third_aisexec_node(third: str) -> None:
+    result = run(parse(TWO_OF_THREE + third))
+    assert not result.failed, result.what
+    assert [one.settled_at < 12 for one in deliveries(result.history)] == [True]
+
+
+def test_durable_queue_expires_only_when_it_is_empty() -> None:
+    result = run(parse(UNREAD))
+    assert not result.failed, result.what
+    ends = snapshots_of(result.history, "msg", "end")
+    left = [[(queue.name, len(queue.messages)) for queue in end.content.queues.values()] for end in ends]
+    assert left == [[("unread", 2)]] * 2
