@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Final
 
 ADDRESS_SIZE: Final = 108
@@ -13,6 +16,32 @@ FORCE_FILE: Final = "/etc/libqb/force-filesystem-sockets"
 
 DIRECTORIES: Final = ("/run", "/tmp")
 """The socket directories of upstream libqb and of Debian's build."""
+
+DIRECTORY_VARIABLE: Final = "AISEXEC_SOCKET_DIR"
+"""This environment variable names the only directory in which a daemon listens or a client connects."""
+
+DIRECTORY_BYTES_MAX: Final = ADDRESS_SIZE - len("/votequorum\0")
+"""The longest path of a socket directory that leaves room for the name of every service."""
+
+CONTAINER_DIRECTORY: Final = "/run/aisexec-sockets"
+"""If this directory exists, the machine's daemon also listens there.  Containers can mount it."""
+
+_selected: Final[ContextVar[str | None]] = ContextVar("socket_directory")
+
+
+def socket_directory() -> str | None:
+    """Return the directory that replaces the machine's socket addresses, or None."""
+    return _selected.get(os.environ.get(DIRECTORY_VARIABLE) or None)
+
+
+@contextmanager
+def using_directory(directory: str | None) -> Iterator[None]:
+    """Override DIRECTORY_VARIABLE for this thread or task.  None selects the machine's daemon."""
+    token = _selected.set(directory)
+    try:
+        yield
+    finally:
+        _selected.reset(token)
 
 
 def abstract_address(service: str) -> bytes:
@@ -26,3 +55,9 @@ def abstract_address(service: str) -> bytes:
 def paths(service: str) -> list[str]:
     """Return a service's socket files, or an empty list unless FORCE_FILE exists."""
     return [f"{directory}/{service}" for directory in DIRECTORIES] if os.path.exists(FORCE_FILE) else []
+
+
+def listening_paths(service: str) -> list[str]:
+    """Return the socket files on which the machine's daemon listens besides the abstract address."""
+    for_containers = [f"{CONTAINER_DIRECTORY}/{service}"] if os.path.isdir(CONTAINER_DIRECTORY) else []
+    return [*paths(service), *for_containers]

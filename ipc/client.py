@@ -10,8 +10,9 @@ import socket
 import time
 from typing import Final
 
+from aisexec_ipc import deadline
 from aisexec_ipc._ring import Ring
-from aisexec_ipc.addresses import abstract_address, paths
+from aisexec_ipc.addresses import DIRECTORY_VARIABLE, abstract_address, paths, socket_directory
 from aisexec_ipc.connection import LIMIT_BULK, LIMIT_NORMAL, Connection, IpcError, Rings
 from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
@@ -46,6 +47,7 @@ def connect(
 ) -> Connection:
     """Connect to a service, such as "cpg" or "cmap", of the daemon in this network namespace.
 
+    If AISEXEC_SOCKET_DIR is set, only the daemon that listens in that directory is tried.
     max_msg_size: the requested size limit for requests and events, in bytes.
     timeout: seconds to wait for the handshake; None waits indefinitely, as the C libraries do.
     waiter: see the `waiting` module.  The default is gevent's if monkey patching is active.
@@ -102,6 +104,9 @@ def _open_socket(service: str) -> socket.socket:
         raise IpcError(error.errno or errno.EIO, _connect_text(service, error)) from None
     try:
         sock.setblocking(False)
+        if (directory := socket_directory()) is not None:
+            _connect_in(directory, service, sock)
+            return sock
         for path in paths(service):
             with contextlib.suppress(FileNotFoundError, ConnectionRefusedError):
                 sock.connect(path)
@@ -113,7 +118,20 @@ def _open_socket(service: str) -> socket.socket:
     return sock
 
 
+def _connect_in(directory: str, service: str, sock: socket.socket) -> None:
+    try:
+        sock.connect(f"{directory}/{service}")
+    except FileNotFoundError:  # a daemon removes its sockets when it stops
+        raise OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED)) from None
+
+
 def _connect_text(service: str, error: OSError) -> str:
+    directory = socket_directory()
+    if directory is not None and error.errno not in (errno.EAGAIN, errno.EMFILE):
+        return (
+            f"cannot reach service {service!r} in {directory}: {error.strerror or error}. Start the daemon"
+            f" that listens there, or change {DIRECTORY_VARIABLE}"
+        )
     if error.errno == errno.ECONNREFUSED:
         return (
             f"no daemon offers service {service!r} in this network namespace: "
@@ -156,10 +174,10 @@ def _handshake(
 
 def _receive_answer(sock: socket.socket, service: str, timeout: float | None, waiter: Waiter) -> bytes:
     received = bytearray()
-    deadline = None if timeout is None else time.monotonic() + timeout
+    end = None if timeout is None else time.monotonic() + timeout
     while len(received) < CONNECT_RESPONSE.size:
-        left = None if deadline is None else deadline - time.monotonic()
-        if not waiter.poll(sock.fileno(), select.POLLIN, left):
+        left = None if end is None else end - time.monotonic()
+        if not deadline.poll(waiter, sock.fileno(), select.POLLIN, left):
             raise IpcError(errno.ETIME, f"no answer from service {service!r} within {timeout} s")
         part = sock.recv(CONNECT_RESPONSE.size - len(received))
         if not part:

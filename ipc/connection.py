@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 from typing import Final
 
+from aisexec_ipc import deadline
 from aisexec_ipc._ring import Ring, RingError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.structure import NamedTuple
@@ -103,6 +104,16 @@ class Connection:
         """True after close() in this process."""
         return self._closed and not self._foreign
 
+    @property
+    def is_broken(self) -> bool:
+        """True if the connection is closed, or if the daemon has closed it or exited."""
+        return self.closed or self._is_gone()
+
+    @property
+    def has_unanswered(self) -> bool:
+        """True while a call waits for its response, or the response to an interrupted call is unread."""
+        return self._unanswered > 0
+
     # --- requests ---------------------------------------------------------------------------------
 
     def call(
@@ -112,7 +123,7 @@ class Connection:
         limit: int = LIMIT_NORMAL,
         late: Callable[[bytes], object] | None = None,
     ) -> bytes:
-        """Send a request and wait indefinitely for its response.
+        """Send a request and wait for its response, for as long as the current `deadline` allows.
 
         parts: the whole request, including its header.
         limit: LIMIT_NORMAL or LIMIT_BULK.
@@ -120,7 +131,7 @@ class Connection:
         Raises IpcError with EAGAIN (ring full or flow control; nothing was sent), EMSGSIZE, ENOTCONN (the
         daemon has exited) or EBADF (closed by this process).
         """
-        with _Use(self), self._call_lock:
+        with _Use(self), self._turn():
             if self._unanswered:
                 self._take_late()
             self._late = late
@@ -128,12 +139,16 @@ class Connection:
                 self._post(parts, limit, answered=True, wait=True)
             return self._await_response()
 
+    def _turn(self) -> contextlib.AbstractContextManager[object]:
+        """Return a context that excludes other calls."""
+        return self._call_lock if deadline.current.get() is None else deadline.holding(self._call_lock)
+
     def settle(self) -> None:
         """Wait for the response to an interrupted call and pass it to that call's `late`.
 
         Raises the errors of `call`.
         """
-        with _Use(self), self._call_lock:
+        with _Use(self), self._turn():
             self._take_late()
 
     def _take_late(self) -> None:
@@ -183,7 +198,7 @@ class Connection:
             try:
                 self._unannounced -= self._sock.send(b"\0" * self._unannounced, socket.MSG_NOSIGNAL)
             except BlockingIOError:
-                flags = self.waiter.poll(self._sock.fileno(), select.POLLOUT, ALIVE_CHECK_INTERVAL)
+                flags = deadline.poll(self.waiter, self._sock.fileno(), select.POLLOUT, ALIVE_CHECK_INTERVAL)
                 if flags & GONE_FLAGS:
                     raise self._gone() from None
             except OSError:
@@ -191,10 +206,12 @@ class Connection:
 
     def _await_response(self) -> bytes:
         ring = self._rings.response
+        bound = deadline.current.get()
         try:
             response = None
             while response is None:
-                response = self.waiter.response(ring, ALIVE_CHECK_INTERVAL)
+                pause = ALIVE_CHECK_INTERVAL if bound is None else bound.check()
+                response = self.waiter.response(ring, pause)
                 if response is None and self._is_gone():
                     # The daemon may have responded just before it exited.
                     response = ring.read()
@@ -226,15 +243,15 @@ class Connection:
         Raises IpcError with ENOTCONN if the daemon has exited and no events remain, and with EBADF if this
         process closes the connection.
         """
-        deadline = None if timeout is None else time.monotonic() + timeout
+        end = None if timeout is None else time.monotonic() + timeout
         with _Use(self):
             while True:
                 with self._event_lock:
                     if self._event_pending():
                         return True
                     self._receive_bytes()
-                left = None if deadline is None else max(0.0, deadline - time.monotonic())
-                flags = self.waiter.poll(self._sock.fileno(), select.POLLIN, left)
+                left = None if end is None else max(0.0, end - time.monotonic())
+                flags = deadline.poll(self.waiter, self._sock.fileno(), select.POLLIN, left)
                 self.check_usable()
                 if flags & GONE_FLAGS:
                     if self._event_pending():

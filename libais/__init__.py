@@ -1,6 +1,10 @@
 """Python client library for the aisexec daemon.
 
-    from libais import cpg
+    with libais.connect() as cluster, cluster.lock("nightly-report"):
+        ...
+
+`connect` and `aconnect` give locks, leader election, queues, settings, events, groups and membership; see
+docs/programming/python.md.  They are built on the services' handles, which offer every call.
 
 Each service is a module.  These also work with corosync: `cpg` (process groups), `cmap` (keys and values),
 `cfg` (configuration and shutdown), `quorum`, `votequorum` and `sam` (process supervision).  These need
@@ -11,9 +15,43 @@ exceptions are in `libais.errors`.
 
 from __future__ import annotations
 
-from libais.errors import CsError, CsException
+from typing import TYPE_CHECKING
 
-__all__ = ["CsError", "CsException", "get_include", "get_library_dir"]
+from libais.errors import CsError, CsException, NoQuorumError
+
+if TYPE_CHECKING:
+    from libais._timeouts import timeout
+    from libais.connection import AsyncConnection, Connection, LockLostError, Loss, aconnect, connect
+    from libais.msg import JobLostError
+
+__all__ = [
+    "AsyncConnection",
+    "Connection",
+    "CsError",
+    "CsException",
+    "JobLostError",
+    "LockLostError",
+    "Loss",
+    "NoQuorumError",
+    "aconnect",
+    "connect",
+    "get_include",
+    "get_library_dir",
+    "timeout",
+]
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        """Import the entry point on first use, because it loads every service and slows down commands."""
+        if name not in __all__:
+            raise AttributeError(f"module 'libais' has no attribute {name!r}")
+        import importlib
+
+        elsewhere = {"timeout": "libais._timeouts", "JobLostError": "libais.msg"}
+        module = importlib.import_module(elsewhere.get(name, "libais.connection"))
+        globals()[name] = value = getattr(module, name)
+        return value
 
 
 def get_include() -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import contextvars
 import functools
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -23,30 +23,12 @@ class CallThread:
         """Queue a call, and start the thread on first use."""
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, "libais")
-        return self._executor.submit(call)
+        return self._executor.submit(contextvars.copy_context().run, call)
 
     def close(self) -> None:
         """Cancel the queued calls and stop the thread after the running call."""
         if self._executor is not None:
             self._executor.shutdown(wait=False, cancel_futures=True)
-
-
-async def finished(call: Future[T]) -> T:
-    """Wait for a call and return its result.  Cancelling the waiting task does not cancel the call."""
-    loop = asyncio.get_running_loop()
-    over: asyncio.Future[None] = loop.create_future()
-
-    def set_done() -> None:
-        if not over.done():
-            over.set_result(None)
-
-    def wake(_: Future[T]) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(set_done)
-
-    call.add_done_callback(wake)
-    await over
-    return call.result()
 
 
 class HasCallThread(Protocol):

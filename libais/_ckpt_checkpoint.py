@@ -28,10 +28,10 @@ from aisexec_ipc.layouts.ckpt import (
     pack_vectors,
 )
 from libais._call_thread import CallThread, awaitable
+from libais._ckpt_handle import CheckpointHandle
 from libais._ckpt_iteration import SectionIteration
-from libais._ckpt_types import ReadParts, Status, WriteParts, attributes_of
+from libais._ckpt_types import ReadParts, Section, Status, WriteParts, attributes_of
 from libais._ckpt_vectors import Reading, section_id, write_batches
-from libais._handle import ServiceHandle
 from libais._sa_types import Name, as_bytes, to_time
 from libais.errors import BadHandleError, InvalidParamError
 
@@ -40,8 +40,7 @@ class Checkpoint:
     """An open checkpoint, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
     The methods are named after the C functions: saCkptSectionCreate is `section_create`.  All except
-    `sections` and `synchronize_async` have an asyncio variant with the prefix `a`: `await
-    checkpoint.aread("state")`.
+    `synchronize_async` have an asyncio variant with the prefix `a`: `await checkpoint.aread("state")`.
 
     Every method raises BadHandleError after close(), LibraryError if the daemon has exited, and TryAgainError
     if the daemon stays unavailable for longer than the handle's `retry_for`.  Methods that modify the
@@ -49,7 +48,9 @@ class Checkpoint:
     `active_replica_set`).
     """
 
-    def __init__(self, handle: ServiceHandle[Any], call_thread: CallThread, number: int, name: bytes) -> None:
+    def __init__(
+        self, handle: CheckpointHandle[Any, Any], call_thread: CallThread, number: int, name: bytes
+    ) -> None:
         self.name = name
         self.call_thread = call_thread
         self._handle = handle
@@ -69,6 +70,10 @@ class Checkpoint:
         self._check_open(what)
         return self._handle._request(what, parts)
 
+    def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+        self._check_open(what)
+        return self._handle._query(what, parts)
+
     def _ask(self, what: str, request: CkptRequest) -> bytes:
         head = CkptCheckpointRequest(request, CKPT_CHECKPOINT_REQUEST.size, self._number)
         return self._request(what, CKPT_CHECKPOINT_REQUEST.pack(head))
@@ -76,7 +81,7 @@ class Checkpoint:
     def close(self) -> None:
         """Close the checkpoint (saCkptCheckpointClose).  Closing it again has no effect."""
         if not self.closed:
-            self._ask("saCkptCheckpointClose", CkptRequest.CHECKPOINT_CLOSE)
+            self._handle._close_checkpoint(self._number)
             self._closed = True
 
     def __enter__(self) -> Self:
@@ -86,6 +91,14 @@ class Checkpoint:
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
 
     def __repr__(self) -> str:
         state = " closed" if self.closed else ""
@@ -110,7 +123,9 @@ class Checkpoint:
     def status_get(self) -> Status:
         """Return the checkpoint's attributes, number of sections and memory use."""
         what = "saCkptCheckpointStatusGet"
-        answer = self._handle._unpack(what, CKPT_STATUS_RESPONSE, self._ask(what, CkptRequest.STATUS_GET))
+        head = CkptCheckpointRequest(CkptRequest.STATUS_GET, CKPT_CHECKPOINT_REQUEST.size, self._number)
+        response = self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))
+        answer = self._handle._unpack(what, CKPT_STATUS_RESPONSE, response)
         return Status(attributes_of(answer.attributes), answer.section_count, answer.memory_used)
 
     def synchronize(self) -> None:
@@ -245,7 +260,7 @@ class Checkpoint:
         reading = Reading(parts, what)
         while batch := reading.next_batch():
             try:
-                response = self._request(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))
+                response = self._query(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))
             except InvalidParamError:
                 # If the section has shrunk since the previous request, this part is complete.
                 if not reading.end_part():
@@ -255,6 +270,14 @@ class Checkpoint:
         return reading.results()
 
     # --- for asyncio ---------------------------------------------------------------------------
+
+    @awaitable
+    def asections(
+        self, chosen: CkptSectionsChosen = CkptSectionsChosen.ANY, expiration_time: float | None = None
+    ) -> list[Section]:
+        """Return the sections that `sections` iterates over."""
+        with self.sections(chosen, expiration_time) as sections:
+            return list(sections)
 
     aclose = awaitable(close)
     aretention_duration_set = awaitable(retention_duration_set)

@@ -15,8 +15,8 @@ from aisexec_ipc.layouts.ckpt import (
     CkptSectionsChosen,
     unpack_sections,
 )
+from libais._ckpt_handle import CheckpointHandle
 from libais._ckpt_types import Section, section_of
-from libais._handle import ServiceHandle
 from libais._iteration import ServiceIteration
 
 SECTIONS_AT_ONCE = 256
@@ -26,9 +26,10 @@ class SectionIteration(ServiceIteration[Section]):
     """An iterator over a snapshot of the sections.  It is finalized when exhausted or by a `with` block."""
 
     def __init__(
-        self, handle: ServiceHandle[Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
+        self, handle: CheckpointHandle[Any, Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
     ) -> None:
         super().__init__(handle, "saCkptSectionIterationNext")
+        self._query = handle._query
         self._ready: deque[Section] = deque()
         what = "saCkptSectionIterationInitialize"
         request = CkptIterationInitializeRequest(
@@ -38,7 +39,7 @@ class SectionIteration(ServiceIteration[Section]):
             checkpoint,
             chosen,
         )
-        response = handle._request(what, CKPT_ITERATION_INITIALIZE_REQUEST.pack(request))
+        response = self._query(what, CKPT_ITERATION_INITIALIZE_REQUEST.pack(request))
         self._number = handle._unpack(what, CKPT_ITERATION_INITIALIZE_RESPONSE, response).iteration
 
     def __next__(self) -> Section:
@@ -60,4 +61,4 @@ class SectionIteration(ServiceIteration[Section]):
         request = CkptIterationRequest(
             identifier, CKPT_ITERATION_REQUEST.size, self._number, SECTIONS_AT_ONCE
         )
-        return self._handle._request(what, CKPT_ITERATION_REQUEST.pack(request))
+        return self._query(what, CKPT_ITERATION_REQUEST.pack(request))

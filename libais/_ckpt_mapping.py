@@ -6,6 +6,7 @@ from collections.abc import Iterator, MutableMapping
 from types import TracebackType
 from typing import Final, Self
 
+from libais._call_thread import awaitable
 from libais._ckpt_checkpoint import Checkpoint
 from libais._ckpt_types import Attributes
 from libais._sa_types import Name, decode, encode
@@ -38,11 +39,12 @@ class Mapping(MutableMapping[Name, bytes]):
 
     Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
     Values are bytes.  The mapping is thread-safe.  A missing key raises KeyError; other errors are those of
-    `Checkpoint`.
+    `Checkpoint`.  With asyncio, use `aget`, `aset`, `asetdefault`, `adelete`, `akeys`, `aitems` and `aclose`.
     """
 
     def __init__(self, checkpoint: Checkpoint) -> None:
         self.checkpoint = checkpoint
+        self.call_thread = checkpoint.call_thread
 
     def __getitem__(self, key: Name) -> bytes:
         try:
@@ -106,6 +108,26 @@ class Mapping(MutableMapping[Name, bytes]):
         """Close the checkpoint.  Its content is kept."""
         self.checkpoint.close()
 
+    @awaitable
+    def aget(self, key: Name, default: bytes | None = None) -> bytes | None:
+        """Return the value of `key`, or `default` if the key is missing."""
+        return self.get(key, default)
+
+    @awaitable
+    def akeys(self) -> list[str]:
+        """Return the keys."""
+        return list(iter(self))
+
+    def snapshot(self) -> list[tuple[str, bytes]]:
+        """Return the keys and values.  Unlike `items`, this skips a key that is deleted meanwhile."""
+        return [(key, value) for key in self if (value := self.get(key)) is not None]
+
+    aitems = awaitable(snapshot)
+    aset = awaitable(__setitem__)
+    asetdefault = awaitable(setdefault)
+    adelete = awaitable(__delitem__)
+    aclose = awaitable(close)
+
     def __enter__(self) -> Self:
         return self
 
@@ -113,6 +135,14 @@ class Mapping(MutableMapping[Name, bytes]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
 
     def __repr__(self) -> str:
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"

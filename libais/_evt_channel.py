@@ -38,7 +38,7 @@ from libais.errors import BadHandleError, InvalidParamError, TooBigError
 class Channel:
     """An open event channel, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
-    Every method except `close` has an asyncio variant with the prefix `a`: `await channel.apublish(b"data")`.
+    Every method has an asyncio variant with the prefix `a`: `await channel.apublish(b"data")`.
 
     Every method raises BadHandleError after close(), LibraryError if the daemon has exited, and TryAgainError
     if the daemon stays unavailable for longer than the handle's `retry_for`.
@@ -170,6 +170,8 @@ class Channel:
         self._closed = True
         self._fetched.forget(lambda event: event.channel is self)
 
+    aclose = awaitable(close)
+
     def __enter__(self) -> Self:
         return self
 
@@ -177,6 +179,14 @@ class Channel:
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
 
     def __repr__(self) -> str:
         return f"<libais.evt.Channel {self.name!r}{' closed' if self.closed else ''}>"

@@ -11,6 +11,8 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from types import GenericAlias, TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from aisexec_ipc import deadline
+from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
@@ -21,6 +23,7 @@ from libais.errors import (
     BadHandleError,
     LibraryError,
     MessageError,
+    NoQuorumError,
     TryAgainError,
     from_code,
     from_os_error,
@@ -58,6 +61,7 @@ class Retry:
 
     def next_pause(self) -> float | None:
         """Return the seconds to sleep before the next attempt, or None if the deadline has passed."""
+        deadline.check()
         left = self._deadline - time.monotonic()
         if left <= 0:
             return None
@@ -76,11 +80,16 @@ class ServiceHandle(Generic[E]):
     _prefix: str
     """The common prefix of this service's C function names, used in error messages."""
 
+    _needs_quorum = False
+    """True if the service answers TRY_AGAIN while the node has no quorum."""
+
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
     ) -> None:
         self.retry_for = retry_for
         self._async_waiting = False
+        self._directory = socket_directory()
+        """Further connections of this handle must reach the same daemon."""
         self._connection = self._connect(service, connect_timeout, waiter)
         self._waiter = self._connection.waiter
         # Held during callbacks, so that threads see events in order.  It is recursive, so that a callback may
@@ -91,7 +100,8 @@ class ServiceHandle(Generic[E]):
         retry = Retry(self.retry_for)
         while True:
             try:
-                return connect(service, timeout=timeout, waiter=waiter)
+                with using_directory(self._directory):
+                    return connect(service, timeout=timeout, waiter=waiter)
             except OSError as error:
                 failure = from_os_error(error, f"{service}_initialize")
                 may_pass = error.errno in NOT_RUNNING or isinstance(failure, TryAgainError)
@@ -134,8 +144,17 @@ class ServiceHandle(Generic[E]):
                 retry = retry or Retry(self.retry_for if retry_for is None else retry_for)
                 pause = retry.next_pause()
                 if pause is None:
+                    if self._needs_quorum and self.retry_for and self._lacks_quorum():
+                        raise NoQuorumError(what) from None
                     raise
                 self._waiter.sleep(pause)
+
+    def _lacks_quorum(self) -> bool:
+        """Return True if the daemon reports that it has no quorum."""
+        from libais._timeouts import NodeState, node_state  # imported late: few programs get here
+
+        with using_directory(self._directory):
+            return node_state(self._waiter) is NodeState.NO_QUORUM
 
     def _request_once(
         self,
@@ -279,10 +298,10 @@ class ServiceHandle(Generic[E]):
         self._async_waiting = True
         try:
             # Pin the descriptor: after a close, its number could be reused while the loop still watches it.
-            with self._connection.pinned() as descriptor:
+            with self._watch_events() as descriptor:
                 loop.add_reader(descriptor, _set_ready, ready)
                 try:
-                    await asyncio.wait_for(ready, timeout)
+                    await _until_ready(ready, timeout)
                 finally:
                     loop.remove_reader(descriptor)
         except TimeoutError:
@@ -292,6 +311,10 @@ class ServiceHandle(Generic[E]):
         finally:
             self._async_waiting = False
         return True
+
+    def _watch_events(self) -> contextlib.AbstractContextManager[int]:
+        """Return a context with a descriptor that becomes readable when there is an event to take."""
+        return self._connection.pinned()
 
     def _take(self) -> E | None:
         while True:
@@ -365,6 +388,18 @@ class ServiceHandle(Generic[E]):
     ) -> None:
         self.close()
 
+    async def aclose(self) -> None:
+        """Close the handle from asyncio.  See `close`, which does not wait for the daemon."""
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
+
     def __del__(self) -> None:
         connection = getattr(self, "_connection", None)
         # At interpreter shutdown, modules that close() needs may be gone, and the kernel closes the socket.
@@ -392,6 +427,16 @@ class ContextHandle(ServiceHandle[E]):
         """Store `context` in the handle, as cmap_context_set(3) does."""
         self._check_open(f"{self._prefix}_context_set")
         self.context = context
+
+
+async def _until_ready(ready: asyncio.Future[None], timeout: float | None) -> None:
+    """Wait for a future.  Raises TimeoutError, or `Expired` if a deadline passes first."""
+    import asyncio
+
+    bound = deadline.current.get()
+    async with asyncio.timeout(timeout):
+        while not ready.done():
+            await asyncio.wait([ready], timeout=None if bound is None else bound.check())
 
 
 def _set_ready(ready: asyncio.Future[None]) -> None:

@@ -10,6 +10,7 @@ import contextlib
 import struct
 from typing import Final, NamedTuple
 
+from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.waiting import Waiter
 from libais import ckpt
 from libais.errors import CsException, ExistError, InvalidParamError, NotExistError
@@ -47,7 +48,8 @@ class Leader(NamedTuple):
 class LeaderValues:
     """The checkpoint of leader values, opened on first use."""
 
-    def __init__(self, retry_for: float, waiter: Waiter) -> None:
+    def __init__(self, retry_for: float, waiter: Waiter, directory: str | None) -> None:
+        self._directory = directory
         self._retry_for = retry_for
         self._waiter = waiter
         self._lock = waiter.lock()
@@ -58,7 +60,8 @@ class LeaderValues:
         with self._lock:
             if self._checkpoint is None:
                 if self._handle is None:
-                    self._handle = ckpt.Handle(retry_for=self._retry_for, waiter=self._waiter)
+                    with using_directory(self._directory):
+                        self._handle = ckpt.Handle(retry_for=self._retry_for, waiter=self._waiter)
                 self._checkpoint = self._handle.open(NAME, _ATTRIBUTES)
             return self._checkpoint
 

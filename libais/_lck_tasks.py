@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
+import contextvars
+import functools
 from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Future
 from types import TracebackType
 from typing import Any, Generic, Protocol, TypeVar
 
+from libais._threads import in_thread
 from libais.errors import CsException
 
 
@@ -20,24 +22,6 @@ class Releasable(Protocol):
 
 
 L = TypeVar("L", bound=Releasable)
-T = TypeVar("T")
-
-
-def _in_thread(call: Callable[[], T]) -> Future[T]:
-    """Run `call` in a new thread, so a waiting acquisition cannot block the release that it waits for."""
-    future: Future[T] = Future()
-
-    def run() -> None:
-        try:
-            result = call()
-        except BaseException as error:
-            future.set_exception(error)
-        else:
-            future.set_result(result)
-
-    future.set_running_or_notify_cancel()
-    threading.Thread(target=run, name="libais.lck", daemon=True).start()
-    return future
 
 
 class PendingLock(Awaitable[L], Generic[L]):
@@ -52,14 +36,14 @@ class PendingLock(Awaitable[L], Generic[L]):
         return self._wait().__await__()
 
     async def _wait(self) -> L:
-        future = _in_thread(self._get)
+        future = in_thread(functools.partial(contextvars.copy_context().run, self._get))
         there = asyncio.wrap_future(future)
         try:
             return await asyncio.shield(there)
         except asyncio.CancelledError:
             there.add_done_callback(asyncio.Future.exception)  # avoids "exception was never retrieved"
             future.add_done_callback(_release)
-            _in_thread(self._cancel)
+            in_thread(self._cancel)
             raise
 
     async def __aenter__(self) -> L:
@@ -70,7 +54,7 @@ class PendingLock(Awaitable[L], Generic[L]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         if self._lock is not None:
-            await asyncio.shield(asyncio.wrap_future(_in_thread(self._lock.release)))
+            await asyncio.shield(asyncio.wrap_future(in_thread(self._lock.release)))
 
 
 def _release(future: Future[L]) -> None:

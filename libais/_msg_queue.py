@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import islice, takewhile
 from types import TracebackType
 from typing import Any, Self
@@ -36,12 +36,14 @@ from aisexec_ipc.layouts.msg import (
 )
 from libais._msg_types import CancelledError, EmptyError, Message, to_message
 from libais._sa_types import Name, to_time
+from libais._threads import cancellable, threaded, to_completion
 from libais._waiting_calls import WaitingHandle
 from libais.errors import (
     BadHandleError,
     InterruptError,
     InvalidParamError,
     LibraryError,
+    NoQuorumError,
     NotExistError,
     TimedOutError,
 )
@@ -73,15 +75,19 @@ def _has_message(answer: bytes) -> bool:
 class Queue:
     """An open queue, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
-    `for message in queue` receives messages until the queue is closed or `cancel` is called.
+    `for message in queue` receives messages until the queue is closed or `cancel` is called.  So does
+    `async for`, and the blocking methods have an asyncio form with the prefix `a`.
     """
 
-    def __init__(self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes) -> None:
+    def __init__(
+        self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes, is_durable: bool = False
+    ) -> None:
         self.name = name
         self.number = number
         """The number that identifies the queue on this connection."""
         self._handle = handle
         self._reply = reply
+        self._is_durable = is_durable
         self._late: deque[bytes] = deque()
         """Responses not yet returned to the program.  Their messages have already left the daemon's queue."""
         self._closed = False
@@ -98,15 +104,24 @@ class Queue:
         Raises EmptyError on timeout, and CancelledError if the queue is closed or `cancel` is called
         meanwhile.
         """
+        return received("saMsgMessageGet", self._get(timeout), self._reply)
+
+    async def aget(self, timeout: float | None = None) -> Message:
+        """The asyncio form of `get`.  A message that arrives for a cancelled task goes to the next call."""
+        answer = await cancellable(lambda: self._get(timeout), self._late.appendleft)
+        return received("saMsgMessageGet", answer, self._reply)
+
+    def _get(self, timeout: float | None) -> bytes:
         what = "saMsgMessageGet"
         self._check_open(what)
+        self._handle._settle(what)  # the response to an interrupted `get` may have the message
         answer = self._take_buffered()
         if answer is None:
             answer = self._next(what, timeout)
             if self._late:
                 self._late.append(answer)  # store it first: the next step can be interrupted too
                 answer = self._take_buffered() or self._next(what, timeout)
-        return received(what, answer, self._reply)
+        return answer
 
     def get_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
         """Wait for a message as `get` does, and return up to `most` messages with one call.
@@ -114,6 +129,17 @@ class Queue:
         All returned messages have left the queue, so they are lost if the program dies before processing
         them.
         """
+        return self._get_many(most, timeout)[0]
+
+    async def aget_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
+        """The asyncio form of `get_many`.  Messages that arrive for a cancelled task go to the next call."""
+        messages, _ = await cancellable(
+            lambda: self._get_many(most, timeout), lambda taken: self._late.extendleft(reversed(taken[1]))
+        )
+        return messages
+
+    def _get_many(self, most: int, timeout: float | None) -> tuple[list[Message], list[bytes]]:
+        """Return the messages, and the responses that contained them."""
         what = "get_many"
         self._check_open(what)
         if most < 1:
@@ -122,11 +148,12 @@ class Queue:
             self._fetch(what, most)
         answers = list(takewhile(_has_message, islice(self._late, most)))
         if not answers:
-            return [self.get(timeout)]
+            answer = self._get(timeout)
+            return [received(what, answer, self._reply)], [answer]
         messages = [received(what, answer, self._reply) for answer in answers]
         for _ in answers:
             self._late.popleft()
-        return messages
+        return messages, answers
 
     def _fetch(self, what: str, most: int) -> None:
         """Append the available messages to `_late`, where an interruption cannot lose them."""
@@ -148,7 +175,10 @@ class Queue:
         try:
             return self._handle._resolve(what, request, layout, wait_for, self._late.append, self._cancel)[1]
         except TimedOutError:
-            raise EmptyError(f"{what}: no message in {self.name!r} within {timeout} s") from None
+            lacks_quorum = self._is_durable and timeout and self._handle._lacks_quorum()
+            advice = NoQuorumError.advice if lacks_quorum else None
+            text = f"{what}: no message in {self.name!r} within {timeout} s"
+            raise EmptyError(text, advice=advice) from None
         except InterruptError:
             raise CancelledError(f"{what}: {self.name!r}") from None
 
@@ -177,6 +207,18 @@ class Queue:
         while not self.closed:
             try:
                 message = self.get()
+            except CancelledError:
+                return
+            except BadHandleError:
+                if not self._handle.closed:
+                    raise
+                return
+            yield message
+
+    async def __aiter__(self) -> AsyncIterator[Message]:
+        while not self.closed:
+            try:
+                message = await self.aget()
             except CancelledError:
                 return
             except BadHandleError:
@@ -227,6 +269,15 @@ class Queue:
             self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
             self._closed = True
 
+    async def aclose(self) -> None:
+        """The asyncio form of `close`.  The queue is closed even if the task is cancelled meanwhile."""
+        await to_completion(self.close)
+
+    acancel = threaded(cancel)
+    aretention_time_set = threaded(retention_time_set)
+    athresholds_set = threaded(thresholds_set)
+    athresholds_get = threaded(thresholds_get)
+
     def _ask(self, what: str, request: MsgRequest) -> bytes:
         return self._request(
             what, MSG_QUEUE_REQUEST.pack(MsgQueueRequest(request, MSG_QUEUE_REQUEST.size, self.number))
@@ -247,6 +298,14 @@ class Queue:
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
 
     def __repr__(self) -> str:
         return f"<libais.msg.Queue {self.name!r}{' closed' if self.closed else ''}>"

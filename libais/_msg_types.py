@@ -22,6 +22,7 @@ from aisexec_ipc.layouts.msg import (
 )
 from aisexec_ipc.layouts.sa import NAME_MAX, name_of
 from libais._sa_types import NANOSECONDS, Name, as_bytes, from_time
+from libais._threads import threaded
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
 
 NORMAL: Final = 2
@@ -34,7 +35,7 @@ AREA_BYTES: Final = 16_000_000
 class EmptyError(TimedOutError):
     """No message or reply arrived within the timeout."""
 
-    advice = "`aisexec-msg` shows each queue's reader and pending messages"
+    advice = "`aisctl queue list` shows each queue's reader and pending messages"
 
 
 class CancelledError(InterruptError):
@@ -46,7 +47,7 @@ class CancelledError(InterruptError):
 class InUseError(BusyError):
     """Another program has the queue open.  A queue has one reader at a time."""
 
-    advice = "`aisexec-msg` shows the current reader"
+    advice = "`aisctl queue list` shows the current reader"
 
 
 class MessageId(NamedTuple):
@@ -84,6 +85,8 @@ class Message:
         reply does not fit the sender's buffer.
         """
         return self.wants_reply and self._answer(data, type, version, sender)
+
+    areply = threaded(reply)
 
 
 class Area(NamedTuple):

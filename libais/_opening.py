@@ -8,21 +8,15 @@ import itertools
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, TypeVar
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.waiting import Waiter
 from libais._call_thread import CallThread
 from libais._handle import ServiceHandle
 from libais._sa_types import Name, encode
+from libais._threads import Closable
 from libais.errors import CsException, from_code
-
-
-class Closable(Protocol):
-    """An opened checkpoint or channel."""
-
-    def close(self) -> None: ...
-
 
 E = TypeVar("E")
 T = TypeVar("T", bound=Closable)

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
+from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.client import connect
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.errors import CsError
@@ -51,8 +52,11 @@ class WaitingCalls:
                 if cancel is not None:
                     with contextlib.suppress(CsException, OSError):
                         cancel()
-                        if connection is not None:
+                        connection = connection or self._take()
+                        if connection.has_unanswered:
                             connection.settle()
+                        elif late is not None:  # the request was not sent, but its result may be ready
+                            late(connection.call(request))
             finally:
                 self._drop(connection)
             raise
@@ -112,13 +116,25 @@ class WaitingHandle(ServiceHandle[E]):
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
     ) -> None:
         super().__init__(service, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
-        self._waiting = WaitingCalls(lambda: connect(service, waiter=self._waiter), self._waiter)
+        self._waiting = WaitingCalls(lambda: self._connect_again(service), self._waiter)
+
+    def _connect_again(self, service: str) -> Connection:
+        with using_directory(self._directory):
+            return connect(service, waiter=self._waiter)
 
     def close(self) -> None:
         """Disconnect and release everything. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()
         if hasattr(self, "_waiting"):
             self._waiting.close()
+
+    def _settle(self, what: str) -> None:
+        """Wait for the response to an interrupted request, if there is one, and pass it to its `late`."""
+        if self._connection.has_unanswered:
+            try:
+                self._connection.settle()
+            except OSError as error:
+                raise from_os_error(error, what) from None
 
     def _resolve(
         self,

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
-from typing import Never
+from typing import TYPE_CHECKING, Never
 
 from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
@@ -40,6 +40,9 @@ from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
 from libais._sa_types import packed_name
 from libais.errors import BadOperationError, CsError, NotExistError, from_code
+
+if TYPE_CHECKING:
+    from aisexec_ipc.health import ClusterHealth
 
 __all__ = [
     "Admin",
@@ -81,6 +84,23 @@ class Handle(ServiceHandle[Never]):
         """
         wanted = "components" if components else ""
         return self._rows("entities", lambda skip: self._list_request(AmfRequest.LIST, skip, wanted))
+
+    def health(self, *, services: bool = True) -> ClusterHealth:
+        """Return the health of the cluster, its nodes and, if wanted, its services, as this node sees it.
+
+        Raises InvalidParamError if the daemon is older than release 1.4.0, and TryAgainError if the
+        membership or the configuration keeps changing during the call.
+        """
+        from aisexec_ipc.health import read_pages  # imported late, because it slows down other commands
+
+        def page(skip: int) -> bytes:
+            answer = self._request("health", self._list_request(AmfRequest.HEALTH, skip, ""))
+            return answer[AMF_TEXT_RESPONSE.size :]
+
+        found = read_pages(page, services=services)
+        if found is None:
+            raise from_code(CsError.TRY_AGAIN, "health")
+        return found
 
     def history(self, entity: str = "") -> list[Row]:
         """Return the recent changes of one entity or of all, newest first.  Raises NotExistError."""

@@ -7,8 +7,8 @@ A checkpoint is a named set of sections that is replicated on every node.  Each 
 `Handle.mapping` presents a checkpoint as a dictionary, and `Handle.open` gives the full SA Forum API.
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
-For threads, greenlets and fork, see `libais.cpg`.  Most calls of `Handle` and `Checkpoint` have an asyncio
-variant with the prefix `a`; `Mapping` has none.
+For threads, greenlets and fork, see `libais.cpg`.  The blocking calls have an asyncio variant with the prefix
+`a`.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._call_thread import awaitable
 from libais._ckpt_checkpoint import Checkpoint
+from libais._ckpt_handle import CheckpointHandle
 from libais._ckpt_mapping import DEFAULT, Mapping
 from libais._ckpt_types import Attributes, Section, Status
-from libais._opening import OpeningHandle
 from libais._sa_types import Name, packed_name
 from libais._types import Dispatch
 from libais.errors import CsException, InvalidParamError, LibraryError, from_code
@@ -92,7 +92,7 @@ OpenedCallback = Callable[["Handle", Opened], object]
 SynchronizedCallback = Callable[["Handle", Synchronized], object]
 
 
-class Handle(OpeningHandle[Event, Checkpoint]):
+class Handle(CheckpointHandle[Event, Checkpoint]):
     """A connection to the checkpoint service (saCkptInitialize).
 
     opened, synchronized: called by `dispatch` with the handle and the event.  `events` and `aevents` need no
@@ -132,8 +132,8 @@ class Handle(OpeningHandle[Event, Checkpoint]):
         attributes: if given, the checkpoint is created with them unless it exists.
         flags: the access that is needed, READ, WRITE or both.
         durable: store the checkpoint on disk from now on, so that it survives a power failure of all nodes.
-        Calls then raise TryAgainError (after `retry_for`) while a node that is down may have newer state, and
-        NotSupportedError if there is no quorum provider.
+        Calls then raise TryAgainError (after `retry_for`) while a node that is down may have newer state,
+        NoQuorumError without quorum, and NotSupportedError if there is no quorum provider.
         Raises NotExistError, InvalidParamError, ExistError if the checkpoint has different attributes
         (ignoring retention_duration), and NoResourcesError at a limit in the ckpt section of corosync.conf.
         """
@@ -183,6 +183,12 @@ class Handle(OpeningHandle[Event, Checkpoint]):
         By default the checkpoint is kept until `unlink`.  For `durable`, see `open`.
         """
         return Mapping(self.open(name, attributes, durable=durable))
+
+    async def amapping(
+        self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False
+    ) -> Mapping:
+        """Open a mapping from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
+        return Mapping(await self.aopen(name, attributes, durable=durable))
 
     def unlink(self, name: Name) -> None:
         """Remove a checkpoint's name (saCkptCheckpointUnlink).  It is deleted when its last user closes it.

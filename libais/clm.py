@@ -43,6 +43,7 @@ from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.waiting import Waiter
 from libais._clm_types import Change, Node, NodeFound, Notification, View, to_node, to_view
 from libais._handle import ServiceHandle
+from libais._threads import threaded
 from libais._types import Dispatch
 from libais.errors import LibraryError
 
@@ -133,6 +134,11 @@ class Handle(ServiceHandle[Event]):
             return to_node(self._unpack(what, CLM_NODE_GET_RESPONSE, answer).node)
         except ValueError as error:
             raise LibraryError(f"{what}: {error}") from None
+
+    amembers = threaded(members)
+    acluster_track = threaded(cluster_track)
+    acluster_track_stop = threaded(cluster_track_stop)
+    acluster_node_get = threaded(cluster_node_get)
 
     def cluster_node_get_async(self, invocation: int, nodeid: int = LOCAL_NODE_ID) -> None:
         """Look up a node without waiting (saClmClusterNodeGetAsync).  The result is a `NodeFound` event."""

@@ -10,7 +10,7 @@ are raised as exceptions from `libais.errors`, one class per cs_error_t.
             ...
 
 Threads and greenlets may share a handle; events are delivered in order, to one of them at a time.  With
-asyncio, use `aevents` and `amcast_joined`.  After a fork, the child must open a new handle.
+asyncio, use the calls with the prefix `a`.  After a fork, the child must open a new handle.
 """
 
 from __future__ import annotations
@@ -70,6 +70,7 @@ from libais._cpg_types import (
 from libais._cpg_zero_copy import SIZE_MAX, ZeroCopyBuffer, create_shared_memory
 from libais._handle import Retry
 from libais._multicast import MulticastHandle
+from libais._threads import threaded
 from libais._types import Dispatch, RingId
 from libais.errors import (
     BusyError,
@@ -187,6 +188,10 @@ class Handle(MulticastHandle[Event]):
             return processes(unpack_membership(response))
         except ValueError as error:
             raise LibraryError(f"cpg_membership_get: {error}") from None
+
+    ajoin = threaded(join)
+    aleave = threaded(leave)
+    amembership_get = threaded(membership_get)
 
     def local_get(self) -> int:
         """Return the id of the local node (cpg_local_get(3))."""

@@ -64,6 +64,12 @@ class TryAgainError(CsException):
     advice = "the call had no effect: retry it shortly, or set retry_for"
 
 
+class NoQuorumError(TryAgainError):
+    """The call needs quorum, and this node did not get it within the timeout."""
+
+    advice = "this node has no quorum: `aisctl status` shows which nodes are missing"
+
+
 class InvalidParamError(CsException):
     code = CsError.INVALID_PARAM
     advice = "correct the arguments"
@@ -188,6 +194,39 @@ class TooManyGroupsError(CsException):
 class SecurityError(CsException):
     code = CsError.SECURITY
     advice = "permission denied by security policy"
+
+
+_BUILTINS: dict[type[CsException], type[Exception]] = {
+    TimedOutError: TimeoutError,
+    TryAgainError: TimeoutError,
+    LibraryError: ConnectionError,
+    AccessError: PermissionError,
+    BadHandleError: ValueError,  # as for a closed file
+    InvalidParamError: ValueError,
+    NameTooLongError: ValueError,
+    TooBigError: ValueError,
+}
+_WITH_BUILTIN: dict[type[CsException], type[CsException]] = {}
+
+
+def _class_with_builtin(kind: type[CsException]) -> type[CsException]:
+    for base, builtin in _BUILTINS.items():
+        if issubclass(kind, base) and not issubclass(kind, builtin):
+            return type(kind.__name__, (kind, builtin), {"__module__": kind.__module__})
+    return kind
+
+
+def with_builtin(error: CsException, what: str | None = None) -> CsException:
+    """Return a copy of `error` that is also the matching built-in exception, such as TimeoutError.
+
+    The released classes cannot have these bases, because `except OSError` would begin to catch them.
+    what: replaces the name of the call.
+    """
+    if (kind := type(error)) not in _WITH_BUILTIN:
+        _WITH_BUILTIN[kind] = _class_with_builtin(kind)
+    copy = _WITH_BUILTIN[kind](what or error.what, code=error.code, advice=error.advice)
+    copy.args = (f"{copy.what}: {copy.advice}" if copy.advice else copy.what,)
+    return copy
 
 
 def error_class(code: int) -> type[CsException]:

@@ -41,12 +41,13 @@ from aisexec_ipc.layouts.evt import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._call_thread import awaitable, finished
+from libais._call_thread import awaitable
 from libais._evt_channel import Channel
 from libais._evt_fetched import BYTES_AT_ONCE, EventBuffer
 from libais._evt_types import Event, Filter, FilterType, Opened, Pattern, event_of
 from libais._opening import OpeningHandle
 from libais._sa_types import Name, packed_name
+from libais._threads import finished
 from libais._types import Dispatch
 from libais.errors import LibraryError, MessageError
 

@@ -22,14 +22,16 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import select
 import sys
 import threading
 import weakref
-from collections import defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
+from aisexec_ipc import deadline
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
@@ -61,7 +63,10 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
+from libais._lck_idle import IdleResources
+from libais._lck_watch import Watch
 from libais._sa_types import Name, decode, encode, packed_name, to_time
+from libais._threads import in_thread, threaded, threaded_list, to_completion
 from libais._types import Dispatch
 from libais._waiting_calls import WaitingHandle
 from libais.errors import (
@@ -69,10 +74,13 @@ from libais.errors import (
     CsException,
     ExistError,
     LibraryError,
+    NoQuorumError,
     NoResourcesError,
     NotExistError,
     TimedOutError,
+    from_os_error,
 )
+from libais.limits import IDLE_LOCK_NAMES_MAX
 
 if TYPE_CHECKING:
     from libais._lck_leaders import Leader, LeaderValues
@@ -110,17 +118,15 @@ _tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 def _owner() -> int:
     """Return the owner id of the current asyncio task or thread, which deadlock detection uses."""
     asyncio = sys.modules.get("asyncio")
-    with contextlib.suppress(RuntimeError):
-        task = asyncio and asyncio.current_task()
-        if task is not None:
-            return _tasks.setdefault(task, next(_threads))
-    return _thread.number
+    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
+    task = asyncio and loop and asyncio.current_task(loop)
+    return _thread.number if task is None else _tasks.setdefault(task, next(_threads))
 
 
 class LockedError(TimedOutError):
     """Another owner holds the lock, and it did not become free within the timeout."""
 
-    advice = "`aisexec-lck list` shows the holder"
+    advice = "`aisctl lock list` shows the holder"
 
 
 class DeadlockError(ExistError):
@@ -165,6 +171,12 @@ class Lock:
         self._handle = handle
         self._lost = False
         self._released = False
+        self._watch: Watch | None = None
+
+    @property
+    def handle(self) -> Handle:
+        """The connection that holds the lock."""
+        return self._handle
 
     @property
     def released(self) -> bool:
@@ -188,13 +200,27 @@ class Lock:
 
     def fileno(self) -> int:
         """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it."""
-        return self._handle.fileno()
+        socket = self._handle.fileno()
+        with self._handle._dispatch_lock:
+            watch = self._watch = self._watch or Watch(socket)
+        if self._lost:
+            watch.set()
+        return watch.fileno()
+
+    def _set_lost(self) -> None:
+        self._lost = True
+        if self._watch is not None:
+            self._watch.set()
 
     def release(self) -> None:
         """Release the lock.  This has no effect if the lock is already released or lost."""
         if not self._released:
             self._released = True
             self._handle._release(self)
+
+    async def arelease(self) -> None:
+        """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
+        await to_completion(self.release)
 
     def __enter__(self) -> Self:
         return self
@@ -203,6 +229,14 @@ class Lock:
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.release()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.arelease()
 
     def __repr__(self) -> str:
         state = "released" if self._released else "lost" if self._lost else self.mode.name.lower()
@@ -219,24 +253,29 @@ class Leadership(Lock):
         """Publish a new value, which `Handle.who_leads` then returns."""
         self._handle._leaders().store(self.name, self.number, encode(value))
 
+    asay = threaded(say)
+
     def release(self) -> None:
         """Step down, so that another program can lead.  A second call has no effect."""
-        if not self.released and not self.lost:
-            self._handle._leaders().forget(self.name)
-        super().release()
+        try:
+            if not self.released and not self.lost:
+                self._handle._leaders().forget(self.name)
+        finally:
+            super().release()
 
 
 class Handle(WaitingHandle[Lost]):
     """A connection to the lock service (saLckInitialize).  Closing it releases its locks.
 
-    To learn of a lost lock at once, iterate over `events`, or wait until `fileno()` is readable and then
-    check `Lock.lost`.
+    To learn of a lost lock at once, iterate over `events`, or wait until `Lock.fileno()` is readable and then
+    check `Lock.lost`.  The handle's own `fileno()` does not show a notice that any `Lock.lost` has read.
     retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
     Raises LibraryError if the daemon is not running, NotSupportedError if it has no lock service,
     TryAgainError if it is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "saLck"
+    _needs_quorum = True
 
     def __init__(
         self,
@@ -245,13 +284,15 @@ class Handle(WaitingHandle[Lost]):
         connect_timeout: float | None = None,
         waiter: Waiter | None = None,
     ) -> None:
-        self._unused: defaultdict[bytes, list[int]] = defaultdict(list)
-        """The numbers of open, idle resources by name.  Each open resource serves one lock at a time."""
+        self._idle = IdleResources()
+        """Each open resource serves one lock at a time, and is here in between."""
         self._numbers = itertools.count(1)
         self._locks: dict[int, Lock] = {}
         self._values: LeaderValues | None = None
         self._seen: deque[Lost] = deque()
         """Events that `Lock.lost` has read and that the program has not yet received."""
+        self._watches: set[Watch] = set()
+        """One for each thread or task that waits for an event."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     # --- locks ---------------------------------------------------------------------------------
@@ -314,11 +355,15 @@ class Handle(WaitingHandle[Lost]):
             flags,
         )
         status = None
+        # Another thread may read the notice of the loss before this one has read the grant.
+        lock = self._locks[number] = kind(self, number, resource, key, mode, 0)
         try:
             outcome, _ = self._resolve(what, LCK_LOCK_REQUEST.pack(request), LCK_LOCK_RESPONSE, _wait_for)
-            status = outcome.status
+            lock.number, status = outcome.number, outcome.status
         except TimedOutError:
-            raise LockedError(f"{what}: {key!r} did not become free within {timeout} s") from None
+            advice = NoQuorumError.advice if self._lacks_quorum() else None
+            text = f"{what}: {key!r} did not become free within {timeout} s"
+            raise LockedError(text, advice=advice) from None
         except CsException:
             raise
         except BaseException:
@@ -326,9 +371,9 @@ class Handle(WaitingHandle[Lost]):
             raise
         finally:
             if status != LckStatus.GRANTED:
-                self._unused[key].append(resource)
+                del self._locks[number]
+                self._idle.put(key, resource)
         if status == LckStatus.GRANTED:
-            lock = self._locks[number] = kind(self, number, resource, key, mode, outcome.number)
             return lock
         if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
             raise DeadlockError(f"{what}: the holder of {key!r} waits for this thread")
@@ -336,8 +381,22 @@ class Handle(WaitingHandle[Lost]):
 
     def _open(self, name: bytes) -> int:
         """Return the number of an idle open resource for `name`, opening one if necessary."""
-        with contextlib.suppress(IndexError):
-            return self._unused[name].pop()
+        number = self._idle.take(name)
+        if number is not None:
+            return number
+        self._close_idle(keep=IDLE_LOCK_NAMES_MAX - 1)
+        while True:
+            try:
+                return self._open_resource(name)
+            except NoResourcesError as error:
+                if not self._close_idle(keep=0):
+                    raise NoResourcesError(
+                        error.what,
+                        advice=f"cannot lock {decode(name)!r}: too many lock names are in use, "
+                        f"{len(self._locks)} of them on this handle (limits: lck.opens and lck.resources)",
+                    ) from None
+
+    def _open_resource(self, name: bytes) -> int:
         what = "saLckResourceOpen"
         number = next(self._numbers)
         request = LckOpenRequest(
@@ -349,26 +408,48 @@ class Handle(WaitingHandle[Lost]):
         )
         try:
             self._request(what, LCK_OPEN_REQUEST.pack(request))
-        except NoResourcesError:
-            count = len(self._locks) + sum(map(len, list(self._unused.values())))
-            raise NoResourcesError(
-                what,
-                advice=f"cannot lock {decode(name)!r}: too many lock names are open, {count} of them on this "
-                "handle (limit: lck.opens); call forget(name) for names that are no longer needed",
-            ) from None
+        except CsException:
+            raise
+        except BaseException:
+            self._idle.put(None, number)  # the call was interrupted, but the open may still succeed
+            raise
         return number
+
+    def _close_idle(self, keep: int) -> bool:
+        """Close all but `keep` idle resources.  Return True if there were more."""
+        has_closed = False
+        while (number := self._idle.take_surplus(keep)) is not None:
+            self._close_resource(number)
+            has_closed = True
+        return has_closed
+
+    def _close_resource(self, number: int) -> None:
+        request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
+        try:
+            self._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
+        except BadHandleError:
+            self._check_open("saLckResourceClose")  # otherwise an interrupted open had failed
+        except BaseException:
+            self._idle.put(None, number)
+            raise
 
     def _release(self, lock: Lock) -> None:
         self._locks.pop(lock.id, None)
         if not self.closed:
-            self._unlock(lock.id)
-            self._unused[lock.name].append(lock._resource)
+            try:
+                self._unlock(lock.id)
+            finally:
+                self._idle.put(lock.name, lock._resource)
 
     def _unlock(self, number: int) -> None:
-        what = "saLckResourceUnlock"
         request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
-        with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # the lock is already lost
-            self._request(what, LCK_UNLOCK_REQUEST.pack(request))
+        try:
+            self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
+        except (NotExistError, LibraryError, BadHandleError):
+            pass  # the lock is already lost
+        except deadline.Expired:
+            in_thread(lambda: self._unlock(number))  # a timeout must not leave a lock without an owner
+            raise
 
     def lease_left(self) -> float:
         """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
@@ -380,14 +461,15 @@ class Handle(WaitingHandle[Lost]):
         left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket
         return (left - 1) / 1000 if left else float("inf")
 
+    alease_left = threaded(lease_left)
+
     def forget(self, name: Name) -> None:
         """Close the resources that the handle keeps open for later locks on `name` (saLckResourceClose).
 
-        Only programs that lock an unbounded number of names need this, to stay below the limit lck.opens.
+        No program needs this, because the handle closes the least recently used resources by itself.
         """
-        for number in self._unused.pop(encode(name), ()):
-            request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
-            self._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
+        while (number := self._idle.take(encode(name))) is not None:
+            self._close_resource(number)
 
     # --- leaders -------------------------------------------------------------------------------
 
@@ -423,17 +505,20 @@ class Handle(WaitingHandle[Lost]):
                 return Leader(taken.node, taken.pid, value, taken.since, taken.number)
         return None
 
+    awho_leads = threaded(who_leads)
+
     def _leaders(self) -> LeaderValues:
         """Return the store of leader values.  It is loaded on first use, because most programs only lock."""
         from libais._lck_leaders import LeaderValues
 
         if self._values is None:
-            self._values = LeaderValues(self.retry_for, self._waiter)
+            self._values = LeaderValues(self.retry_for, self._waiter, self._directory)
         return self._values
 
     def close(self) -> None:
         """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()
+        self._set_all_lost()
         if getattr(self, "_values", None) is not None:
             self._leaders().close()
 
@@ -463,6 +548,8 @@ class Handle(WaitingHandle[Lost]):
             if not count:
                 return
 
+    ataken = threaded_list(taken)
+
     def free(self, name: Name, node: int, pid: int) -> None:
         """Revoke the locks that a process, such as a hung one, has on `name`.  The process is notified.
 
@@ -478,7 +565,10 @@ class Handle(WaitingHandle[Lost]):
         number = self._open(key)
         request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, number)
         self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
-        self._unused[key].append(number)
+        self._idle.put(key, number)
+
+    afree = threaded(free)
+    apurge = threaded(purge)
 
     # --- events --------------------------------------------------------------------------------
 
@@ -488,23 +578,51 @@ class Handle(WaitingHandle[Lost]):
             with self._dispatch_lock:
                 while (event := super()._take()) is not None:
                     self._seen.append(event)
+                    for watch in self._watches:
+                        watch.set()
             super()._wait(0.0)
         except (LibraryError, BadHandleError):
-            for lock in self._locks.values():
-                lock._lost = True
+            self._set_all_lost()
+
+    def _set_all_lost(self) -> None:
+        for lock in list(self._locks.values()):
+            lock._set_lost()
 
     def _take(self) -> Lost | None:
         return self._seen.popleft() if self._seen else super()._take()
 
     def _wait(self, timeout: float | None) -> bool:
-        return bool(self._seen) or super()._wait(timeout)
+        if self._seen or super()._wait(0.0):
+            return True
+        if timeout is not None and timeout <= 0:
+            return bool(self._seen)
+        try:
+            with self._watch_events() as descriptor:
+                return bool(deadline.poll(self._waiter, descriptor, select.POLLIN, timeout))
+        except OSError as error:
+            raise from_os_error(error, "dispatch") from None
+
+    @contextlib.contextmanager
+    def _watch_events(self) -> Iterator[int]:
+        """Yield a descriptor that also becomes readable if `Lock.lost` takes the event off the socket."""
+        with super()._watch_events() as socket:
+            watch = Watch(socket)
+            try:
+                with self._dispatch_lock:
+                    self._watches.add(watch)
+                    if self._seen:
+                        watch.set()
+                yield watch.fileno()
+            finally:
+                with self._dispatch_lock:
+                    self._watches.discard(watch)
 
     def _decode(self, message: bytes) -> Lost | None:
         if RESPONSE_HEADER.unpack(message).id != LckNotice.LOST:
             return None
         lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)
         if lock is not None:
-            lock._lost = True
+            lock._set_lost()
         return Lost(lock)
 
     def _call_back(self, event: Lost) -> None:

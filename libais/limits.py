@@ -14,6 +14,17 @@ FRAGMENT_RETRY: Final = 1.0
 RETRY_PAUSE_MIN: Final = 0.0005
 RETRY_PAUSE_MAX: Final = 0.01
 
+# A call that has timed out takes at most this much longer to find out whether the node has quorum.
+QUORUM_QUERY_TIMEOUT: Final = 1.0
+
+# The default timeout of libais.connect.  It outlasts a membership change and a restart of the daemon.
+CONNECTION_TIMEOUT: Final = 30.0
+# If the daemon enforces a call's timeout, a connection waits this much longer for the answer.
+ANSWER_MARGIN: Final = 2.0
+
+# The lock names that a handle keeps open for later locks.  The least recently used one is closed first.
+IDLE_LOCK_NAMES_MAX: Final = 128
+
 # After this many events, the handle drains the socket and yields to other greenlets or tasks.
 EVENTS_PER_TURN: Final = 64
 

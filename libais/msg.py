@@ -9,8 +9,10 @@
 
 A queue has one reader at a time.  Its messages are replicated on all nodes, so if the reader dies, the next
 reader receives the remaining ones.  A message is lost if its reader dies after receiving it.
+For several workers and at-least-once delivery, use `Handle.work_queue`.
 Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
+The blocking calls have an asyncio form with the prefix `a`, such as `asend` and `Queue.aget`.
 For threads, greenlets and fork, see `libais.cpg`.  A thread that waits for a message blocks no other thread.
 """
 
@@ -75,6 +77,7 @@ from aisexec_ipc.layouts.msg import (
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
+from libais import _timeouts
 from libais._msg_queue import Queue, received, wait_for
 from libais._msg_types import (
     AREA_BYTES,
@@ -94,10 +97,20 @@ from libais._msg_types import (
     to_notifications,
     to_status,
 )
+from libais._msg_work import ROUND_TRIP, Job, JobLostError, WorkQueue, open_request
 from libais._sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
+from libais._threads import threaded, threaded_list, threaded_open
 from libais._types import Dispatch
 from libais._waiting_calls import WaitingHandle
-from libais.errors import BusyError, CsException, ExistError, LibraryError, NotExistError, TimedOutError
+from libais.errors import (
+    BadOperationError,
+    BusyError,
+    CsException,
+    ExistError,
+    LibraryError,
+    NotExistError,
+    TimedOutError,
+)
 
 __all__ = [
     "DATA_MAX",
@@ -111,6 +124,8 @@ __all__ = [
     "GroupView",
     "Handle",
     "InUseError",
+    "Job",
+    "JobLostError",
     "Limit",
     "Listed",
     "Message",
@@ -120,6 +135,7 @@ __all__ = [
     "Received",
     "Status",
     "Track",
+    "WorkQueue",
 ]
 
 Change = MsgChange
@@ -155,6 +171,7 @@ class Handle(WaitingHandle[Event]):
     """
 
     _prefix = "saMsg"
+    _needs_quorum = True
 
     def __init__(
         self,
@@ -167,6 +184,7 @@ class Handle(WaitingHandle[Event]):
         self.callback = callback
         self._numbers = itertools.count(1)
         self._queues: dict[int, Queue] = {}
+        self._work_queues: set[WorkQueue] = set()
         self._abandoned: list[int] = []
         self._stopped_at: dict[bytes, int] = {}
         """For each group, the last change number before tracking stopped. Events up to it are dropped."""
@@ -292,17 +310,95 @@ class Handle(WaitingHandle[Event]):
         request = MsgOpenRequest(
             MsgRequest.QUEUE_OPEN, MSG_OPEN_REQUEST.size, number, attributes, flags, packed_name(what, name)
         )
-        queue = self._queues[number] = Queue(self, self._reply, number, encode(name))
+        is_durable = bool(flags & MsgOpenFlag.DURABLE)
+        queue = self._queues[number] = Queue(self, self._reply, number, encode(name), is_durable)
         try:
             self._request(what, MSG_OPEN_REQUEST.pack(request))
         except BaseException as error:
             del self._queues[number]
+            if isinstance(error, BadOperationError):
+                raise BadOperationError(what, advice="open a work queue with work_queue()") from None
             if isinstance(error, BusyError):
                 raise InUseError(f"{what}: another reader has the queue open") from None
             if not isinstance(error, CsException):
                 self._abandoned.append(number)  # the call was interrupted, but the open may still succeed
             raise
         return queue
+
+    def work_queue(
+        self,
+        name: Name,
+        *,
+        durable: bool = True,
+        size: int | None = None,
+        ack_timeout: float | None = 30.0,
+        max_deliveries: int | None = None,
+        dead_letter: Name | None = None,
+        prefetch: int = 1,
+        timeout: float | None = None,
+    ) -> WorkQueue:
+        """Open a work queue as a sender, a worker or both, and create the queue if it does not exist.
+
+        durable: store the queue on disk from now on.  This needs a quorum provider.
+        size: the capacity of a new queue in bytes of data; None means msg.area_bytes of corosync.conf.
+        timeout: seconds to wait for the cluster; None means `retry_for`.
+        The other arguments apply to the jobs that this worker gets:
+        ack_timeout: seconds after which an unacknowledged job is delivered again; None means never.
+        max_deliveries: move a job to the work queue `dead_letter` when this many deliveries have failed.
+        dead_letter: by default the queue's name followed by ".dead".
+        prefetch: the most unacknowledged jobs that the worker has at a time.
+        Raises NoQuorumError, or ExistError if an ordinary queue has this name.
+        """
+        request = open_request(
+            name, durable=durable, size=size, ack_timeout=ack_timeout, max_deliveries=max_deliveries,
+            dead_letter=dead_letter, prefetch=prefetch,
+        )  # fmt: skip
+        with self._new_work_queue(name, timeout) as queue:
+            queue._run(queue._open(request, timeout))
+        return queue
+
+    async def awork_queue(
+        self,
+        name: Name,
+        *,
+        durable: bool = True,
+        size: int | None = None,
+        ack_timeout: float | None = 30.0,
+        max_deliveries: int | None = None,
+        dead_letter: Name | None = None,
+        prefetch: int = 1,
+        timeout: float | None = None,
+    ) -> WorkQueue:
+        """The asyncio form of `work_queue`."""
+        request = open_request(
+            name, durable=durable, size=size, ack_timeout=ack_timeout, max_deliveries=max_deliveries,
+            dead_letter=dead_letter, prefetch=prefetch,
+        )  # fmt: skip
+        with self._new_work_queue(name, timeout) as queue:
+            await queue._arun(queue._open(request, timeout))
+        return queue
+
+    @contextlib.contextmanager
+    def _new_work_queue(self, name: Name, timeout: float | None) -> Iterator[WorkQueue]:
+        """Yield a work queue with a connection of its own, which is closed if the block fails."""
+        self._check_open("work_queue")
+        # The operation keeps its own timeout. This one ends the calls that block if the daemon hangs.
+        with _timeouts.timeout((self.retry_for if timeout is None else timeout) + 2 * ROUND_TRIP):
+            connection = self._connect(SERVICE_NAME, None, self._waiter)
+            queue = WorkQueue(connection, encode(name), self.retry_for)
+            self._work_queues.difference_update([one for one in list(self._work_queues) if one.closed])
+            self._work_queues.add(queue)
+            try:
+                yield queue
+            except BaseException:
+                connection.close()
+                raise
+
+    def close(self) -> None:
+        """Close the work queues and disconnect. Blocked calls raise an error. It is safe to repeat."""
+        for queue in list(self._work_queues):
+            queue.close()
+        super().close()
 
     def unlink(self, name: Name) -> None:
         """Delete a queue (saMsgQueueUnlink).  An open queue is deleted when it is closed.
@@ -407,6 +503,33 @@ class Handle(WaitingHandle[Event]):
         for (name, policy), found in groupby(members, lambda member: (name_of(member.group), member.policy)):
             queues = tuple(filter(None, (name_of(member.queue) for member in found)))
             yield Group(name, MsgPolicy(policy), queues)
+
+    # --- for asyncio ---------------------------------------------------------------------------
+
+    async def aclose(self) -> None:
+        """The asyncio form of `close`."""
+        try:
+            for queue in list(self._work_queues):
+                await queue.aclose()
+        finally:
+            self.close()
+
+    aopen = threaded_open(open)
+    asend = threaded(send)
+    aask = threaded(ask)
+    aunlink = threaded(unlink)
+    apurge = threaded(purge)
+    astatus = threaded(status)
+    alimit = threaded(limit)
+    agroup_create = threaded(group_create)
+    agroup_insert = threaded(group_insert)
+    agroup_remove = threaded(group_remove)
+    agroup_delete = threaded(group_delete)
+    agroup_track = threaded(group_track)
+    agroup_track_stop = threaded(group_track_stop)
+    abrowse = threaded_list(browse)
+    aqueues = threaded_list(queues)
+    agroups = threaded_list(groups)
 
     # --- requests ------------------------------------------------------------------------------
 

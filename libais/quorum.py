@@ -39,6 +39,7 @@ from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
 from libais._handle import ContextHandle
 from libais._records import record
+from libais._threads import threaded
 from libais._types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
 
@@ -158,6 +159,10 @@ class Handle(ContextHandle[Event]):
     def trackstop(self) -> None:
         """Stop receiving events (quorum_trackstop(3)).  This succeeds even if nothing is being tracked."""
         self._request("quorum_trackstop", pack_request(QuorumRequest.TRACKSTOP))
+
+    agetquorate = threaded(getquorate)
+    atrackstart = threaded(trackstart)
+    atrackstop = threaded(trackstop)
 
     def _decode(self, message: bytes) -> Event:
         identifier = RESPONSE_HEADER.unpack(message).id

@@ -60,6 +60,8 @@ class AmfRequest(IntEnum):
     WHAT_IF = 23
     ADMIN = 24
     ATTRIBUTE = 25
+    HEALTH = 26
+    """Release 1.3.4 answers this with INVALID_PARAM."""
 
 
 class AmfNotice(IntEnum):
@@ -141,6 +143,15 @@ class Operation(IntEnum):
     MAINTENANCE_OFF = 101
     GONE = 102
     """The operator confirms that an unresponsive node is powered off (manual fencing)."""
+    FENCE = 110
+    """Fence a node with its devices. Only root may, and the result appears in cmap."""
+    ENSURE_OFF = 111
+    """Succeed only if a node has been off since a time, and have it fenced if necessary. Only root may.
+
+    The time, in seconds since 1970, takes the place of the destination node. A refusal says what is awaited.
+    """
+    PROMOTE_WITH_DATA_LOSS = 120
+    """Promote the replica on the given node, although it may lack acknowledged writes."""
 
 
 class Scope(IntEnum):
@@ -427,10 +438,12 @@ class AmfCsiNotice(NamedTuple):
 
 
 class AmfListRequest(NamedTuple):
-    """The LIST and HISTORY requests.  `skip` is the number of rows that the client already has.
+    """The LIST, HISTORY and HEALTH requests.  `skip` is the number of rows that the client already has.
 
     LIST returns all entities; with `components` as the entity, it includes the components of healthy units.
     HISTORY returns the changes, newest first, of the named entity or of all.
+    HEALTH returns an AmfTextResponse with a JSON object: `health` has the services after the first `skip`
+    (see aisexec_ipc.health), and `left` more remain.  Pages belong together if their `version` is equal.
     """
 
     id: WideI32
@@ -562,6 +575,7 @@ CALLS = MappingProxyType(
         AmfRequest.ERROR_CLEAR: Call(AMF_COMPONENT_REQUEST),
         AmfRequest.LIST: Call(AMF_LIST_REQUEST),
         AmfRequest.HISTORY: Call(AMF_LIST_REQUEST),
+        AmfRequest.HEALTH: Call(AMF_LIST_REQUEST),
         AmfRequest.WHY: Call(AMF_ENTITY_REQUEST),
         AmfRequest.WHAT_IF: Call(AMF_WHAT_IF_REQUEST),
         AmfRequest.ADMIN: Call(AMF_ENTITY_REQUEST),
@@ -629,6 +643,12 @@ def unpack_rows(message: Buffer) -> Iterator[Row]:
 def pack_text(request: int, error: int, lines: Iterable[str] = ()) -> bytes:
     text = "\n".join(lines).encode("utf-8", "backslashreplace")[:LISTED_BYTES]
     return AMF_TEXT_RESPONSE.pack(AmfTextResponse(request, AMF_TEXT_RESPONSE.size + len(text), error)) + text
+
+
+def pack_document(request: int, document: bytes) -> bytes:
+    """Encode an AmfTextResponse whose text must not be truncated."""
+    head = AmfTextResponse(request, AMF_TEXT_RESPONSE.size + len(document), CsError.OK)
+    return AMF_TEXT_RESPONSE.pack(head) + document
 
 
 def unpack_attribute(message: Buffer) -> tuple[AmfAttributeRequest, str, str]:

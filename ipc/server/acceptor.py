@@ -7,12 +7,13 @@ import os
 import resource
 import select
 import socket
+import stat
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
 from typing import Protocol
 
-from aisexec_ipc.addresses import abstract_address, paths
+from aisexec_ipc.addresses import DIRECTORY_VARIABLE, abstract_address, listening_paths, socket_directory
 from aisexec_ipc.handshake import Handshake, HandshakeError, agreed_size
 from aisexec_ipc.limits import (
     ACCEPT_PAUSE,
@@ -101,6 +102,8 @@ def open_path_listener(path: str) -> socket.socket:
         try:
             probe.connect(path)
         except ConnectionRefusedError:
+            if not stat.S_ISSOCK(os.lstat(path).st_mode):  # a regular file refuses connections, too
+                raise OSError(errno.EEXIST, "the file exists and is not a socket") from None
             os.unlink(path)
         except FileNotFoundError:
             pass
@@ -125,18 +128,36 @@ class Acceptor:
         self._closed = False
         self._left = CONNECTIONS_PER_TURN
         try:
-            for service in services:
-                self._add(service, open_listener(service))
+            if (directory := socket_directory()) is None:
+                self._listen_for_machine(services)
+            else:
+                self._listen_in(directory, services)
         except OSError:
             self.close()
             raise
+
+    def _listen_for_machine(self, services: Sequence[str]) -> None:
         for service in services:
-            for path in paths(service):
+            self._add(service, open_listener(service))
+        for service in services:
+            for path in listening_paths(service):
                 try:
-                    self._add(service, open_path_listener(path))
-                    self._paths.append(path)
+                    self._add_path(service, path)
                 except OSError as error:
-                    log.limited("paths", WARNING, f"Cannot listen on {path}: {error.strerror}")
+                    self._log.limited("paths", WARNING, f"Cannot listen on {path}: {error.strerror}")
+
+    def _listen_in(self, directory: str, services: Sequence[str]) -> None:
+        for service in services:
+            path = f"{directory}/{service}"
+            try:
+                self._add_path(service, path)
+            except OSError as error:
+                text = f"Cannot listen on {path}: {error.strerror or error}. Check {DIRECTORY_VARIABLE}"
+                raise OSError(error.errno, text) from None
+
+    def _add_path(self, service: str, path: str) -> None:
+        self._add(service, open_path_listener(path))
+        self._paths.append(path)
 
     def close(self) -> None:
         """Close the listening sockets and drop the pending handshakes."""

@@ -51,12 +51,13 @@ static const struct syntax ATTRIBUTE[] = {
     {'n', "name", NAME}, {'v', "update", VALUE}, {'l', "lifetime", LIFETIME}, {'N', "node", NODE},
     {'U', "uname", NODE}, {'t', "type", TYPE}, {'d', "default", DEFAULT}, {'G', "query", QUERY},
     {'D', "delete", DELETE}, {'p', "promotion", PROMOTION}, {'q', "quiet", QUIET}, {'Q', "Quiet", QUIET},
-    {'V', "verbose", IGNORED}, {0, NULL, OPTIONS},
+    {'V', "verbose", IGNORED}, {'G', "get-value", QUERY}, {'D', "delete-attr", DELETE}, {0, NULL, OPTIONS},
 };
 static const struct syntax UPDATER[] = {
     {'n', "name", NAME}, {'U', "update", VALUE}, {'v', "value", VALUE}, {'B', "update-both", VALUE},
     {'N', "node", NODE}, {'d', "delay", IGNORED_VALUE}, {'Q', "query", QUERY}, {'D', "delete", DELETE},
-    {'p', "private", IGNORED}, {'q', "quiet", QUIET}, {'V', "verbose", IGNORED}, {0, NULL, OPTIONS},
+    {'p', "private", IGNORED}, {'q', "quiet", QUIET}, {'V', "verbose", IGNORED}, {'l', "lifetime", IGNORED_VALUE},
+    {0, NULL, OPTIONS},
 };
 
 static int has_value(enum option option)

@@ -1,8 +1,9 @@
-"""Implements crm_attribute, crm_master, attrd_updater, crm_node, crm_mon and crm_resource for OCF agents."""
+"""Implements the Pacemaker commands that OCF agents call, such as crm_attribute and crm_mon."""
 
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Callable, Sequence
 
@@ -20,6 +21,8 @@ VERSION = "2.1.5"
 ACTION, HERE = "OCF_RESKEY_CRM_meta_name", "OCF_RESKEY_CRM_meta_on_node"
 """The environment variables that hold the agent's current action and the name of its node."""
 
+PROMOTABLE = "OCF_RESKEY_CRM_meta_promotable"
+
 AGENTS = "ocf"
 """The `resource_agent` value that crm_mon reports for every resource."""
 
@@ -33,6 +36,7 @@ ATTRIBUTE = Syntax(
     },
     {"G": "query", "D": "delete", "p": "promotion", "q": "quiet", "Q": "Quiet", "V": "verbose"},
     optional="p",
+    aliases={"get-value": "query", "delete-attr": "delete", "attr-name": "name", "attr-value": "update"},
 )  # fmt: skip
 UPDATER = Syntax(
     {
@@ -46,9 +50,17 @@ NODE = Syntax(
     {"n": "name", "i": "cluster-id", "l": "list", "p": "partition", "q": "quorum", "Q": "quiet"},
 )
 RESOURCE = Syntax(
-    {"r": "resource", "N": "node", "u": "lifetime"},
-    {"B": "ban", "C": "cleanup", "Q": "quiet", "V": "verbose", "f": "force"},
-)
+    {"r": "resource", "N": "node", "u": "lifetime", "g": "get-parameter"},
+    {
+        "B": "ban", "C": "cleanup", "W": "locate", "m": "meta", "z": "utilization", "Q": "quiet",
+        "V": "verbose", "f": "force",
+    },
+)  # fmt: skip
+CIB = Syntax({"A": "xpath"}, {"Q": "query", "l": "local"})
+
+TRANSIENT_QUERY = r"//node_state(?:\[@crmd='online'\])?//nvpair\[@name='([^']+)'\]"
+"""The XPath that asks for one transient attribute of all nodes.  Only cluster members have such attributes.
+"""
 
 
 def main(name: str, words: Sequence[str]) -> int:
@@ -176,13 +188,12 @@ def node_element(row: Row) -> str:
 
 def resource_elements(rows: Sequence[Row]) -> list[str]:
     """Return the resources' XML elements.  The caller's has its instance name, others their service name."""
-    caller = os.environ.get("SA_AMF_COMPONENT_NAME", "").rpartition("=")[2]
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     found = []
     for row in rows:
         if row.entity is not Entity.ASSIGNMENT or not row.confirmed or row.role == HaState.NONE:
             continue
-        name = resource() if row.label == caller else row.label
+        name = resource() if row.label == service() else row.label
         role = "Promoted" if row.role == HaState.ACTIVE else "Unpromoted"
         node = f'<node name={quoted(labels.get(row.nodeid, ""))} id="{row.nodeid}" cached="true"/>'
         states = 'active="true" orphaned="false" blocked="false" managed="true" failed="false"'
@@ -192,15 +203,67 @@ def resource_elements(rows: Sequence[Row]) -> list[str]:
 
 
 def crm_resource(words: Sequence[str]) -> int:
-    """Handle --ban and --cleanup.  An agent that bans itself is restarted, so its `prepare` can repair it."""
+    """Answer an agent's questions about its own resource, and handle --ban and --cleanup.
+
+    An agent that bans itself is restarted, so its `prepare` can repair it.
+    """
     options = RESOURCE.read(words)
+    is_own = options.get("resource", "").partition(":")[0] == resource()
+    if "get-parameter" in options and is_own and "utilization" not in options:
+        return print_parameter(options["get-parameter"], is_meta="meta" in options)
+    if "locate" in options and is_own:
+        return print_locations(is_quiet="quiet" in options)
     if "ban" in options and options.get("node", here()).lower() == here().lower():
         with Executive() as executive:
             executive.report(os.environ.get("SA_AMF_COMPONENT_NAME", ""))
         return OK
     if "cleanup" in options:
         return OK
-    raise UsageError("only --ban of the agent's own node is supported")
+    raise UsageError("only --get-parameter, --locate and --ban of the agent's own resource are supported")
+
+
+def print_parameter(name: str, *, is_meta: bool) -> int:
+    """Print a parameter or meta attribute from the agent's environment, which works without the daemon."""
+    variable = f"CRM_meta_{name.replace('-', '_')}" if is_meta else name
+    value = os.environ.get(f"OCF_RESKEY_{variable}")
+    if value is None:
+        print(f"{name}: there is no such attribute", file=sys.stderr)
+        return NO_SUCH
+    print(value)
+    return OK
+
+
+def print_locations(*, is_quiet: bool) -> int:
+    """Print the nodes that run the agent's resource.  The DRBD agent knows only the role name `Master`."""
+    with Executive() as executive:
+        rows = executive.rows()
+    labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
+    promotable = os.environ.get(PROMOTABLE) == "true"
+    roles = (HaState.ACTIVE, HaState.STANDBY) if promotable else (HaState.ACTIVE,)
+    for row in rows:
+        if row.entity is Entity.ASSIGNMENT and row.confirmed and row.label == service() and row.role in roles:
+            node, role = labels[row.nodeid], " Master" if promotable and row.role == HaState.ACTIVE else ""
+            print(node if is_quiet else f"resource {resource()} is running on: {node}{role}")
+    return OK
+
+
+def cibadmin(words: Sequence[str]) -> int:
+    """Print a transient attribute of all members, as rabbitmq-cluster asks.  There is no CIB to query."""
+    options = CIB.read(words)
+    found = re.fullmatch(TRANSIENT_QUERY, options.get("xpath", ""))
+    if found is None or "query" not in options:
+        raise UsageError("there is no CIB, and only transient node attributes can be queried by name")
+    name, elements = found[1], []
+    with Executive() as executive:
+        for node in [row for row in executive.rows() if row.entity is Entity.NODE and is_online(row)]:
+            if (value := executive.read(name, node.label, Scope.NODE)) is not None:
+                key = quoted(f"status-{node.nodeid}-{name}")
+                elements.append(f"<nvpair id={key} name={quoted(name)} value={quoted(value)}/>")
+    if len(elements) > 1:
+        elements = ["<xpath-query>", *(f"  {one}" for one in elements), "</xpath-query>"]
+    for line in elements:
+        print(line)
+    return OK if elements else NO_SUCH
 
 
 def is_online(row: Row) -> bool:
@@ -211,6 +274,11 @@ def is_online(row: Row) -> bool:
 def here() -> str:
     """Return the local node's name from the agent's environment."""
     return os.environ.get(HERE, "")
+
+
+def service() -> str:
+    """Return the name of the agent's service."""
+    return os.environ.get("SA_AMF_COMPONENT_NAME", "").rpartition("=")[2]
 
 
 def resource() -> str:
@@ -227,6 +295,7 @@ def quoted(text: str) -> str:
 
 COMMANDS: dict[str, Callable[[Sequence[str]], int]] = {
     "attrd_updater": attrd_updater,
+    "cibadmin": cibadmin,
     "crm_attribute": crm_attribute,
     "crm_master": crm_master,
     "crm_mon": crm_mon,

@@ -16,11 +16,19 @@ class UsageError(Exception):
 class Syntax:
     """The options that one command accepts."""
 
-    def __init__(self, valued: Mapping[str, str], flags: Mapping[str, str], optional: str = "") -> None:
+    def __init__(
+        self,
+        valued: Mapping[str, str],
+        flags: Mapping[str, str],
+        optional: str = "",
+        aliases: Mapping[str, str] = MappingProxyType({}),
+    ) -> None:
         """Define the options.  `valued` and `flags` map short letters to long names.
 
-        `optional` lists the letters of the flags that may take a value.
+        `optional` lists the letters of the flags that may take a value.  `aliases` maps older long names to
+        the current ones.
         """
+        self._aliases = aliases
         self._names = {**flags, **valued}
         self._valued = set(valued.values())
         self._optional = {flags[letter] for letter in optional}
@@ -40,6 +48,7 @@ class Syntax:
                     left.insert(0, f"-{value}")  # several letters in one word
                     value = ""
                 equals = value
+            name = self._aliases.get(name, name)
             if name not in self._names.values():
                 raise UsageError(f"unsupported argument {word!r}")
             if not equals and name in self._valued:

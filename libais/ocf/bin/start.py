@@ -9,6 +9,6 @@ import sys
 if __name__ == "__main__":
     gc.disable()
     sys.path[0] = __file__.rsplit("/", 4)[0]
-    from libais.ocf.command import main
+    from libais.ocf import main
 
     sys.exit(main(sys.argv[1], sys.argv[2:]))

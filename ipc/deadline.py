@@ -1,0 +1,112 @@
+"""Deadlines that bound every wait of the client library in one thread or task.
+
+A deadline interrupts a call as a signal does, so the code that cleans up after KeyboardInterrupt also cleans
+up after a timeout.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from types import TracebackType
+from typing import Any, Final
+
+from aisexec_ipc.addresses import socket_directory
+from aisexec_ipc.waiting import Waiter
+
+CHECK_INTERVAL: Final = 0.1
+"""The seconds between two checks of a deadline, which another thread may cancel."""
+
+CLEAN_UP_TIME: Final = 1.0
+"""The seconds for which an interrupted call may still wait, to withdraw its request."""
+
+
+class Expired(BaseException):
+    """Interrupts a call.  Only the owner of `deadline` catches it, and raises an ordinary error instead."""
+
+    def __init__(self, deadline: Deadline) -> None:
+        super().__init__("the call has timed out")
+        self.deadline = deadline
+        self.directory = socket_directory()
+        """Selects the daemon that the call was waiting for."""
+
+
+class Deadline:
+    """A context in which waits raise `Expired` after `seconds` (None: only after `cancel`).
+
+    extension: called when the time is up.  It returns further seconds to wait, or 0 to expire.
+    Deadlines can be nested, and the earliest one applies.
+    """
+
+    __slots__ = ("_at", "_extension", "_has_expired", "_outer", "_token")
+
+    def __init__(self, seconds: float | None, extension: Callable[[], float] | None = None) -> None:
+        self._at = math.inf if seconds is None else time.monotonic() + seconds
+        self._extension = extension
+        self._has_expired = False
+
+    def __enter__(self) -> Deadline:
+        self._outer: Deadline | None = current.get()
+        self._token = current.set(self)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._at = math.inf  # a task that was created in the context may outlive it
+        current.reset(self._token)
+
+    def cancel(self) -> None:
+        """Make the deadline expire at its next check.  Any thread may call this."""
+        if not self._has_expired:
+            self._at = -math.inf
+
+    def check(self) -> float:
+        """Raise `Expired` if the time is up.  Otherwise return the seconds until the next check."""
+        pause = CHECK_INTERVAL if self._outer is None else self._outer.check()
+        left = self._at - time.monotonic()
+        if left <= 0 and self._extension is not None and not self._has_expired:
+            left = self._extension()
+            self._at = time.monotonic() + left
+        if left > 0:
+            return min(pause, left)
+        if not self._has_expired:
+            self._has_expired = True
+            self._at = time.monotonic() + CLEAN_UP_TIME
+        raise Expired(self)
+
+
+current: Final[ContextVar[Deadline | None]] = ContextVar("deadline", default=None)
+"""The innermost deadline of this thread or task."""
+
+
+def check() -> None:
+    """Raise `Expired` if a deadline has passed."""
+    if (deadline := current.get()) is not None:
+        deadline.check()
+
+
+@contextlib.contextmanager
+def holding(lock: Any) -> Iterator[None]:
+    """Hold a lock of a `Waiter` in a `with` block.  Raises `Expired` while it waits for the lock."""
+    deadline = current.get()
+    while not (lock.acquire() if deadline is None else lock.acquire(timeout=deadline.check())):
+        pass
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+def poll(waiter: Waiter, fd: int, events: int, timeout: float | None) -> int:
+    """Wait as `Waiter.poll` does.  Raises `Expired`."""
+    if (deadline := current.get()) is None or timeout == 0:
+        return waiter.poll(fd, events, timeout)
+    end = math.inf if timeout is None else time.monotonic() + timeout
+    while True:
+        flags = waiter.poll(fd, events, max(0.0, min(deadline.check(), end - time.monotonic())))
+        if flags or time.monotonic() >= end:
+            return flags

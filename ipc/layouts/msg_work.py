@@ -1,0 +1,171 @@
+"""The IPC messages of work queues, an aisexec extension of the message queue service.
+
+A connection uses one work queue, which it names in OPEN.  Only OPEN has a response, which reports invalid
+arguments at once.  The result of every request follows as a RESULT notice with the request's `call` number.
+A client can therefore stop waiting at any time, and an event loop can wait on the connection's descriptor.
+
+Variable parts follow their structure without padding.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from types import MappingProxyType
+from typing import Annotated, Final
+
+from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.headers import WideI32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName
+from aisexec_ipc.structure import NamedTuple
+
+PREFETCH_MAX: Final = 1024
+"""The maximum number of unacknowledged jobs of one worker, and of tags in one SETTLE."""
+
+PUT_JOBS_MAX: Final = 256
+"""The maximum number of jobs in one PUT."""
+
+BATCH_BYTES_MAX: Final = 256 * 1024
+"""The maximum size of the jobs in one PUT or JOBS message, unless it has only one job."""
+
+
+class WorkRequest(IntEnum):
+    """The request ids.  They share a socket with those of MsgRequest."""
+
+    OPEN = 40
+    PUT = 41
+    """Appends `number` jobs, all or none.  See `pack_batch` for what follows."""
+    WANT = 42
+    """Asks for one JOBS notice.  It has no RESULT."""
+    CANCEL = 43
+    """Withdraws WANT.  No JOBS notice for that WANT comes after the RESULT."""
+    SETTLE = 44
+    """Ends the deliveries whose tags follow, with the WorkOutcome `number`."""
+
+
+class WorkNotice(IntEnum):
+    """The ids of the notices."""
+
+    RESULT = 40
+    """For SETTLE, `number` counts the tags that the worker no longer held."""
+    JOBS = 41
+    """Delivers `number` jobs.  Each is a JOB structure followed by its data."""
+    LOST = 42
+    """The worker no longer holds the deliveries whose tags follow."""
+    QUORUM = 43
+    """`number` is 0 if the node has no quorum, and 1 if it has quorum again."""
+
+
+class WorkOutcome(IntEnum):
+    """How the delivery of a job ends."""
+
+    DONE = 0
+    """The job is removed."""
+    REJECTED = 1
+    """The job moves to the end of the queue."""
+    ABANDONED = 2
+    """The job keeps its place in the queue."""
+    UNSEEN = 3
+    """The job keeps its place, and the delivery is not counted."""
+
+
+class WorkOpenRequest(NamedTuple):
+    """The OPEN request, which creates the queue and its dead-letter queue if they do not exist.
+
+    capacity: the size of a new queue in bytes, or 0 for the largest that the daemon allows.
+    ack_timeout: nanoseconds for which the worker may hold a job.
+    max_deliveries: 0 for no limit, in which case `dead_letter` is empty.
+    """
+
+    id: WideI32
+    size: WideI32
+    call: U64
+    capacity: U64
+    ack_timeout: I64
+    max_deliveries: U32
+    prefetch: U32
+    durable: U32
+    name: Annotated[SaName, Nested(SA_NAME)]
+    dead_letter: Annotated[SaName, Nested(SA_NAME)]
+
+
+class WorkCallRequest(NamedTuple):
+    """Every request but OPEN."""
+
+    id: WideI32
+    size: WideI32
+    call: U64
+    number: U32
+
+
+class WorkNoticeHead(NamedTuple):
+    """The start of every notice."""
+
+    id: WideI32
+    size: WideI32
+    error: WideI32
+    call: U64
+    number: U32
+
+
+WORK_OPEN_REQUEST = Layout(WorkOpenRequest, align=0)
+WORK_CALL_REQUEST = Layout(WorkCallRequest, align=0)
+WORK_NOTICE = Layout(WorkNoticeHead, align=0)
+
+JOB: Final = struct.Struct("<Q12sII")
+"""A delivered job: its tag, its identity, its number of deliveries and its size."""
+
+_IDENT: Final = struct.Struct("<QI")
+"""A job's identity: a serial number and the id of its sender's node."""
+
+TAG: Final = struct.Struct("<Q")
+"""The number that identifies one delivery on its connection."""
+
+CALLS = MappingProxyType(
+    {
+        WorkRequest.OPEN: Call(WORK_OPEN_REQUEST),
+        WorkRequest.PUT: Call(WORK_CALL_REQUEST, answered=False),
+        WorkRequest.WANT: Call(WORK_CALL_REQUEST, answered=False),
+        WorkRequest.CANCEL: Call(WORK_CALL_REQUEST, answered=False),
+        WorkRequest.SETTLE: Call(WORK_CALL_REQUEST, answered=False),
+    }
+)
+
+
+def pack_batch(jobs: Sequence[bytes]) -> bytes:
+    """Encode the jobs of a PUT: the size of each as a u32, and then the data of each."""
+    return b"".join((struct.pack(f"<{len(jobs)}I", *map(len, jobs)), *jobs))
+
+
+def batch_sizes(batch: bytes, count: int) -> tuple[int, ...]:
+    """Return the sizes of the `count` jobs in a batch.  Raises BadMessageError if it is malformed."""
+    if 0 < count <= PUT_JOBS_MAX and 4 * count <= len(batch):
+        sizes = struct.unpack_from(f"<{count}I", batch)
+        if 4 * count + sum(sizes) == len(batch):
+            return sizes
+    raise BadMessageError(f"malformed batch of {count} jobs in {len(batch)} bytes")
+
+
+def pack_tags(tags: Sequence[int]) -> bytes:
+    """Encode the tags of SETTLE or LOST."""
+    return struct.pack(f"<{len(tags)}Q", *tags)
+
+
+def unpack_tags(packed: bytes) -> tuple[int, ...]:
+    """Decode the tags of SETTLE or LOST.  Raises BadMessageError if they are truncated or too many."""
+    count, rest = divmod(len(packed), TAG.size)
+    if rest or count > PREFETCH_MAX:
+        raise BadMessageError(f"malformed list of tags in {len(packed)} bytes")
+    return struct.unpack(f"<{count}Q", packed)
+
+
+def unpack_jobs(notice: bytes) -> Iterator[tuple[int, int, int, int, bytes]]:
+    """Yield the tag, serial number, node id, deliveries and data of each job in a JOBS notice."""
+    at = WORK_NOTICE.size
+    while at < len(notice):
+        tag, ident, deliveries, size = JOB.unpack_from(notice, at)
+        serial, nodeid = _IDENT.unpack(ident)
+        at += JOB.size + size
+        yield tag, serial, nodeid, deliveries, notice[at - size : at]

@@ -1,0 +1,105 @@
+"""Timeouts for any call, and the errors that say why a call has timed out."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import time
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import Final
+
+from aisexec_ipc import deadline
+from aisexec_ipc.addresses import using_directory
+from aisexec_ipc.client import connect
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.quorum import GETQUORATE_RESPONSE, SERVICE_NAME, QuorumRequest
+from aisexec_ipc.waiting import Waiter
+from libais.errors import CsException, LibraryError, NoQuorumError, TimedOutError, with_builtin
+from libais.limits import QUORUM_QUERY_TIMEOUT
+
+QUORUM_CHECK_INTERVAL: Final = 1.0
+"""The seconds between two checks whether a call that is overdue waits for quorum."""
+
+OUTCOME_UNKNOWN: Final = "a change that was already sent may still take effect"
+
+
+class NodeState(Enum):
+    """What the local daemon reports when a call is overdue."""
+
+    QUORATE = auto()
+    NO_QUORUM = auto()
+    NOT_RUNNING = auto()
+    UNKNOWN = auto()
+
+
+def node_state(waiter: Waiter | None = None) -> NodeState:
+    """Ask the daemon whether it has quorum, on a new connection, because the caller's may be blocked."""
+    token = deadline.current.set(None)
+    try:
+        with (
+            deadline.Deadline(QUORUM_QUERY_TIMEOUT),
+            contextlib.closing(connect(SERVICE_NAME, timeout=QUORUM_QUERY_TIMEOUT, waiter=waiter)) as link,
+        ):
+            answer = link.call(pack_request(QuorumRequest.GETQUORATE))
+    except deadline.Expired:
+        return NodeState.UNKNOWN
+    except OSError as error:
+        return NodeState.NOT_RUNNING if error.errno == errno.ECONNREFUSED else NodeState.UNKNOWN
+    finally:
+        deadline.current.reset(token)
+    if RESPONSE_HEADER.unpack(answer).error != CsError.OK:
+        return NodeState.UNKNOWN
+    return NodeState.QUORATE if GETQUORATE_RESPONSE.unpack(answer).quorate else NodeState.NO_QUORUM
+
+
+def timeout_error(what: str) -> CsException:
+    """Return the error for a call that a deadline has interrupted."""
+    state = node_state()
+    if state is NodeState.NO_QUORUM:
+        return NoQuorumError(what, advice=f"{NoQuorumError.advice}; {OUTCOME_UNKNOWN}")
+    if state is NodeState.NOT_RUNNING:
+        return LibraryError(what, advice="the daemon is not running")
+    if state is NodeState.UNKNOWN:
+        return TimedOutError(what, advice=f"the daemon does not answer; {OUTCOME_UNKNOWN}")
+    return TimedOutError(what, advice=f"`aisctl status` shows what the cluster waits for; {OUTCOME_UNKNOWN}")
+
+
+def check_seconds(seconds: float | None) -> None:
+    """Raise ValueError unless `seconds` is a valid timeout."""
+    if seconds is not None and not seconds >= 0:
+        raise ValueError(f"the timeout is {seconds}; it must be None, or 0 or more seconds")
+
+
+@contextlib.contextmanager
+def timeout(seconds: float | None) -> Iterator[None]:
+    """Limit the time for which all libais calls in a `with` block wait, taken together.
+
+    Raises NoQuorumError if the time is up and the node has no quorum, and otherwise TimedOutError.  Both are
+    then also a TimeoutError.  If the daemon is not running, the error is a LibraryError and ConnectionError.
+    """
+    check_seconds(seconds)
+    limit = deadline.Deadline(seconds)
+    try:
+        with limit:
+            yield
+    except deadline.Expired as expired:
+        if expired.deadline is not limit:
+            raise
+        with using_directory(expired.directory):
+            raise with_builtin(timeout_error(f"timed out after {seconds:g} s")) from None
+
+
+class Countdown:
+    """The rest of a timeout that spans several calls."""
+
+    def __init__(self, seconds: float | None) -> None:
+        check_seconds(seconds)
+        self._end = None if seconds is None or seconds == float("inf") else time.monotonic() + seconds
+
+    @property
+    def left(self) -> float | None:
+        """The seconds that remain, or None if there is no timeout."""
+        return None if self._end is None else max(0.0, self._end - time.monotonic())

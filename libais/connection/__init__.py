@@ -1,0 +1,234 @@
+"""One entry point to locks, leader election, queues, settings, events, groups and membership.
+
+    with libais.connect() as cluster:
+        with cluster.lock("nightly-report", timeout=10):
+            cluster.queue("mail").put(b"the report is ready")
+
+    async with libais.aconnect() as cluster, cluster.leader("scheduler") as lead:
+        await lead.await_lost()
+
+A connection reconnects after a restart of the daemon, and reports what was lost.  Its errors are those of
+`libais.errors`, and also the matching built-in exceptions.  See docs/programming/python.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from libais import clm, lck, quorum
+from libais._evt_types import Pattern
+from libais._lck_leaders import Leader
+from libais._sa_types import Name
+from libais._threads import cancellable
+from libais.connection.base import Closing, Opening
+from libais.connection.locks import Leadership, Lock, LockLostError
+from libais.connection.queues import Job, Queue
+from libais.connection.session import Link, Loss, Session, log
+from libais.connection.settings import Settings
+from libais.connection.streams import Events, Group
+from libais.limits import CONNECTION_TIMEOUT
+
+__all__ = [
+    "AsyncConnection",
+    "Connection",
+    "Events",
+    "Group",
+    "Job",
+    "Leader",
+    "Leadership",
+    "Lock",
+    "LockLostError",
+    "Loss",
+    "Queue",
+    "Settings",
+    "aconnect",
+    "connect",
+]
+
+
+def connect(
+    *, timeout: float | None = CONNECTION_TIMEOUT, on_lost: Callable[[Loss], object] | None = None
+) -> Connection:
+    """Connect to the daemon on this machine.
+
+    timeout: the seconds for which this call waits for the daemon, and the default of every later call that
+    waits only for the cluster.  None waits indefinitely.
+    on_lost: called with each `Loss`, from any thread.  It must not block.  By default, losses are logged.
+    Raises ConnectionError if no daemon runs, and PermissionError if the user may not connect.
+    """
+    return Connection(Session(timeout, on_lost))
+
+
+def aconnect(
+    *, timeout: float | None = CONNECTION_TIMEOUT, on_lost: Callable[[Loss], object] | None = None
+) -> Opening[AsyncConnection]:
+    """Connect from asyncio, with `await` or `async with`.  See `connect`.
+
+    on_lost: a function or coroutine function, which runs in the current event loop.
+    """
+    report = on_lost and _in_loop(asyncio.get_running_loop(), on_lost)
+    return Opening(lambda: AsyncConnection(connect(timeout=timeout, on_lost=report)))
+
+
+def _in_loop(loop: asyncio.AbstractEventLoop, on_lost: Callable[[Loss], object]) -> Callable[[Loss], None]:
+    tasks: set[asyncio.Task[Any]] = set()  # the loop refers to tasks only weakly
+
+    def run(loss: Loss) -> None:
+        if isinstance(result := on_lost(loss), Coroutine):
+            tasks.add(task := loop.create_task(result))
+            task.add_done_callback(tasks.discard)
+
+    def report(loss: Loss) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(run, loss)
+            return
+        log.warning("%s", loss)
+
+    return report
+
+
+class Connection(Closing):
+    """A connection to the cluster, returned by `connect`.  Threads may share it and its objects.
+
+    In `lock`, `leader` and `get`, which wait for other programs, a timeout of None waits indefinitely.  In
+    all other calls, it selects the connection's timeout.
+    """
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._members: Link[clm.Handle, clm.Handle] = Link(session, clm.Handle, lambda handle: handle)
+        try:
+            session.locks.call("connecting", lambda _: None)
+        except BaseException:
+            session.close()
+            raise
+
+    @property
+    def closed(self) -> bool:
+        """True after close()."""
+        return self._session.closed
+
+    def close(self) -> None:
+        """Release all locks, return unacknowledged jobs, and close everything that was opened."""
+        self._session.close()
+
+    def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Lock:
+        """Acquire a lock, which a `with` block releases.
+
+        Raises TimeoutError, NoQuorumError, and `libais.lck.DeadlockError` if the holder waits for the caller.
+        """
+        return self._lock(name, timeout, shared, lck._owner())
+
+    def _lock(self, name: str, timeout: float | None, shared: bool, owner: int) -> Lock:
+        def acquire(handle: lck.Handle, left: float | None) -> lck.Lock:
+            mode = lck.Mode.SHARED if shared else lck.Mode.EXCLUSIVE
+            return handle._lock(lck.Lock, name, mode, left, owner)
+
+        lock = self._session.locks.wait(f"lock {name!r}", acquire, timeout, needs_quorum=True)
+        return Lock(self._session, lock)
+
+    def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Leadership:
+        """Wait to become the leader for `name`, and publish `value`.  Raises the errors of `lock`."""
+        return self._lead(name, value, timeout, lck._owner())
+
+    def _lead(self, name: str, value: Name, timeout: float | None, owner: int) -> Leadership:
+        def acquire(handle: lck.Handle, left: float | None) -> lck.Leadership:
+            return handle._lead(name, value, left, owner, next(handle._numbers))
+
+        lock = self._session.locks.wait(f"leader {name!r}", acquire, timeout, needs_quorum=True)
+        return Leadership(self._session, lock)
+
+    def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
+        """Return the leader for `name` as this node knows it, or None."""
+        return self._session.locks.call(f"leader {name!r}", lambda handle: handle.who_leads(name), timeout)
+
+    def queue(self, name: str, *, timeout: float | None = None, **options: Any) -> Queue:
+        """Declare a work queue, as a sender or as one of its workers.
+
+        options: those of `libais.msg.Handle.work_queue`, such as `durable`, `ack_timeout` and `prefetch`.
+        """
+        return Queue(self._session, name, options, timeout)
+
+    def settings(self, name: str, *, durable: bool = True, timeout: float | None = None) -> Settings:
+        """Open a shared dictionary.  Unless it is `durable`, it is lost when all nodes stop."""
+        return Settings(self._session, name, durable, timeout)
+
+    def events(
+        self, name: str, *patterns: Pattern, subscribe: bool = True, timeout: float | None = None
+    ) -> Events:
+        """Open an event channel, and subscribe to the events that match `patterns`, by default to all."""
+        return Events(self._session, name, patterns, subscribe, timeout)
+
+    def group(self, name: str, *, timeout: float | None = None) -> Group:
+        """Join a process group.  A process can be in a group only once."""
+        return Group(self._session, name, timeout)
+
+    def members(self, timeout: float | None = None) -> tuple[clm.Node, ...]:
+        """Return the nodes that are in the cluster with this one."""
+        return self._members.call("members", clm.Handle.members, timeout)
+
+    def has_quorum(self, timeout: float | None = None) -> bool:
+        """Return whether this node has quorum."""
+        return self._session.quorum.call("quorum", quorum.Handle.getquorate, timeout)
+
+
+class AsyncConnection(Closing):
+    """The asyncio form of `Connection`, returned by `aconnect`.  Each task is a separate owner of locks.
+
+    Its calls return the same objects, whose blocking methods have an asyncio form with the prefix `a`.
+    """
+
+    def __init__(self, blocking: Connection) -> None:
+        self.blocking = blocking
+        """The same connection, for use in threads."""
+
+    @property
+    def closed(self) -> bool:
+        """True after close() or aclose()."""
+        return self.blocking.closed
+
+    def close(self) -> None:
+        """See `Connection.close`."""
+        self.blocking.close()
+
+    def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Opening[Lock]:
+        """See `Connection.lock`.  A cancelled task does not acquire the lock."""
+        return Opening(functools.partial(self.blocking._lock, name, timeout, shared, lck._owner()))
+
+    def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Opening[Leadership]:
+        """See `Connection.leader`."""
+        return Opening(functools.partial(self.blocking._lead, name, value, timeout, lck._owner()))
+
+    async def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
+        """See `Connection.who_leads`."""
+        return await cancellable(lambda: self.blocking.who_leads(name, timeout))
+
+    def queue(self, name: str, *, timeout: float | None = None, **options: Any) -> Opening[Queue]:
+        """See `Connection.queue`."""
+        return Opening(lambda: self.blocking.queue(name, timeout=timeout, **options))
+
+    def settings(self, name: str, *, durable: bool = True, timeout: float | None = None) -> Opening[Settings]:
+        """See `Connection.settings`."""
+        return Opening(lambda: self.blocking.settings(name, durable=durable, timeout=timeout))
+
+    def events(
+        self, name: str, *patterns: Pattern, subscribe: bool = True, timeout: float | None = None
+    ) -> Opening[Events]:
+        """See `Connection.events`."""
+        return Opening(lambda: self.blocking.events(name, *patterns, subscribe=subscribe, timeout=timeout))
+
+    def group(self, name: str, *, timeout: float | None = None) -> Opening[Group]:
+        """See `Connection.group`."""
+        return Opening(lambda: self.blocking.group(name, timeout=timeout))
+
+    async def members(self, timeout: float | None = None) -> tuple[clm.Node, ...]:
+        """See `Connection.members`."""
+        return await cancellable(lambda: self.blocking.members(timeout))
+
+    async def has_quorum(self, timeout: float | None = None) -> bool:
+        """See `Connection.has_quorum`."""
+        return await cancellable(lambda: self.blocking.has_quorum(timeout))

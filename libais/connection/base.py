@@ -1,0 +1,86 @@
+"""The life cycle that the objects of a connection share, with threads and with asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Generator
+from types import TracebackType
+from typing import Any, Generic, Self, TypeVar
+
+from libais._threads import cancellable, to_completion
+from libais.connection.session import H, Link, R
+
+
+class Closing:
+    """An object that a `with` or `async with` block closes."""
+
+    def close(self) -> None:
+        """Close the object.  A second call has no effect."""
+        raise NotImplementedError
+
+    async def aclose(self) -> None:
+        """Close the object from asyncio.  It is closed even if the task is cancelled meanwhile."""
+        await to_completion(self.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()
+
+
+class Named(Closing, Generic[H, R]):
+    """A queue, channel, group or mapping.  Each has a handle of its own, so it blocks no other."""
+
+    def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
+        self.name = name
+        self._what = f"{kind} {name!r}"
+        self._link = link
+        try:
+            link.call(f"opening {self._what}", lambda _: None, timeout)
+        except BaseException:
+            link.close()
+            raise
+
+    @property
+    def closed(self) -> bool:
+        """True if this object or its connection has been closed."""
+        return self._link.closed or self._link.session.closed
+
+    def close(self) -> None:
+        """Close the object.  Its content stays in the cluster, and iterations over it end."""
+        self._link.close()
+
+    def __repr__(self) -> str:
+        return f"<libais {self._what}{' closed' if self.closed else ''}>"
+
+
+C = TypeVar("C", bound=Closing)
+
+
+class Opening(Awaitable[C], Generic[C]):
+    """An object that is yet to be opened.  Use `await`, or `async with`, which also closes it."""
+
+    def __init__(self, open: Callable[[], C]) -> None:
+        self._open = open
+
+    def __await__(self) -> Generator[Any, Any, C]:
+        return cancellable(self._open, lambda opened: opened.close()).__await__()
+
+    async def __aenter__(self) -> C:
+        self._opened = await self
+        return self._opened
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._opened.aclose()

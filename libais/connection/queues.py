@@ -1,0 +1,174 @@
+"""Work queues that are declared again after a restart of the daemon."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import math
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from aisexec_ipc.layout import Buffer
+from libais import msg
+from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
+from libais.connection.streams import Stream
+from libais.errors import CsException
+from libais.limits import ANSWER_MARGIN
+
+JOBS_AT_ONCE: Final = 1000
+"""`put_many` sends this many jobs within one timeout.  After a restart of the daemon, it repeats no more."""
+
+
+class Job:
+    """A job that a worker holds.  It stays in its queue until `ack` is called."""
+
+    def __init__(self, queue: Queue, job: msg.Job) -> None:
+        self.data = job.data
+        self.deliveries = job.deliveries
+        """1 for the first delivery, and one more for each earlier delivery that failed."""
+        self.id = job.id
+        """Identifies the job in all its deliveries."""
+        self._queue = queue
+        self._job = job
+
+    def ack(self, *, timeout: float | None = None) -> None:
+        """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
+        self._queue.ack_many([self], timeout=timeout)
+
+    def nack(self, *, timeout: float | None = None) -> None:
+        """Return the job to its queue, or move it to the dead-letter queue.  Raises JobLostError."""
+        with self._queue._settling("rejecting", [self]):
+            self._job.nack(timeout=self._queue._seconds(timeout))
+
+    async def aack(self, *, timeout: float | None = None) -> None:
+        """The asyncio form of `ack`."""
+        await self._queue.aack_many([self], timeout=timeout)
+
+    async def anack(self, *, timeout: float | None = None) -> None:
+        """The asyncio form of `nack`."""
+        with self._queue._settling("rejecting", [self]):
+            await self._job.anack(timeout=self._queue._seconds(timeout))
+
+    def __repr__(self) -> str:
+        return f"<libais job of {self._queue._what}, {len(self.data)} bytes, delivery {self.deliveries}>"
+
+
+class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
+    """A queue of jobs with at-least-once delivery.  For its guarantees, see `libais.msg.WorkQueue`.
+
+    A `put` during which the daemon exits is repeated, so its job may be queued twice.
+    """
+
+    def __init__(
+        self, session: Session, name: str, options: Mapping[str, Any], timeout: float | None
+    ) -> None:
+        self._held: weakref.WeakSet[Job] = weakref.WeakSet()
+        """The jobs that the program has got and has not settled."""
+        link = Link(
+            session,
+            msg.Handle,
+            lambda handle: handle.work_queue(name, timeout=math.inf, **options),
+            self._losses,
+            ANSWER_MARGIN,
+        )
+        link.is_object_broken = lambda queue: queue._connection.is_broken
+        super().__init__("queue", name, link, timeout)
+
+    def _losses(self, _: msg.WorkQueue) -> list[Loss]:
+        held, self._held = self._held, weakref.WeakSet()
+        reason = f"{DISCONNECTED}; {len(held)} unacknowledged, to be delivered again"
+        return [Loss("jobs", self.name, reason)] if held else []
+
+    def _seconds(self, timeout: float | None) -> float:
+        return _or_forever(self._link.session.timeout if timeout is None else timeout)
+
+    # --- senders -------------------------------------------------------------------------------
+
+    def put(self, data: Buffer, *, timeout: float | None = None) -> None:
+        """Append a job.  Raises QueueFullError if the queue stays full until the timeout."""
+        self._put([data], timeout)
+
+    def put_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        """Append jobs in order.  If the call fails, the first ones may have been queued."""
+        for jobs in _batches(items):
+            self._put(jobs, timeout)
+
+    async def aput(self, data: Buffer, *, timeout: float | None = None) -> None:
+        """The asyncio form of `put`."""
+        await self._aput([data], timeout)
+
+    async def aput_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        """The asyncio form of `put_many`."""
+        for jobs in _batches(items):
+            await self._aput(jobs, timeout)
+
+    def _put(self, jobs: list[Buffer], timeout: float | None) -> None:
+        self._link.wait(
+            f"sending to {self._what}",
+            lambda queue, left: queue.put_many(jobs, timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
+    async def _aput(self, jobs: list[Buffer], timeout: float | None) -> None:
+        await self._link.await_action(
+            f"sending to {self._what}",
+            lambda queue, left: queue.aput_many(jobs, timeout=_or_forever(left)),
+            self._seconds(timeout),
+        )
+
+    # --- workers -------------------------------------------------------------------------------
+
+    def get(self, timeout: float | None = None) -> Job:
+        """Return the next job.  Raises TimeoutError after `timeout` seconds; None waits indefinitely."""
+        return self._hold(self._link.wait(f"receiving from {self._what}", msg.WorkQueue.get, timeout))
+
+    async def aget(self, timeout: float | None = None) -> Job:
+        """The asyncio form of `get`.  Cancelling it loses no job."""
+        what = f"receiving from {self._what}"
+        return self._hold(await self._link.await_action(what, msg.WorkQueue.aget, timeout))
+
+    def _hold(self, received: msg.Job) -> Job:
+        self._held.add(job := Job(self, received))
+        return job
+
+    def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
+        """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
+        with self._settling("acknowledging", list(jobs)) as held:
+            if held:
+                held[0]._queue.ack_many(held, timeout=self._seconds(timeout))
+
+    async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
+        """The asyncio form of `ack_many`."""
+        with self._settling("acknowledging", list(jobs)) as held:
+            if held:
+                await held[0]._queue.aack_many(held, timeout=self._seconds(timeout))
+
+    @contextlib.contextmanager
+    def _settling(self, verb: str, jobs: list[Job]) -> Iterator[list[msg.Job]]:
+        """Yield those of the jobs whose connection still exists, and report the others as lost."""
+        what = f"{verb} a job of {self._what}"
+        if any(job._queue is not self for job in jobs):
+            raise ValueError(f"{what}: the job belongs to another queue object")
+        held = [job._job for job in jobs if not job._job._queue._connection.is_broken]
+        try:
+            yield held
+        except DISCONNECTION:
+            held = []
+        except CsException as error:
+            raise in_python_terms(error, what) from None
+        if len(held) < len(jobs):
+            self._link.drop_if_broken()
+            cause = "the queue was closed" if self.closed else DISCONNECTED
+            raise in_python_terms(msg.JobLostError("", advice=f"{cause}; another worker may get it"), what)
+        self._held.difference_update(jobs)
+
+
+def _or_forever(seconds: float | None) -> float:
+    return math.inf if seconds is None else seconds
+
+
+def _batches(items: Iterable[Buffer]) -> Iterator[list[Buffer]]:
+    rest = iter(items)
+    while jobs := list(itertools.islice(rest, JOBS_AT_ONCE)):
+        yield jobs

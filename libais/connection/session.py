@@ -1,0 +1,322 @@
+"""What the parts of a connection share: handles that reopen themselves, timeouts, and reports of losses."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import os
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Final, Generic, Literal, TypeVar
+
+from aisexec_ipc import deadline
+from aisexec_ipc.addresses import socket_directory, using_directory
+from aisexec_ipc.waiting import default_waiter
+from libais import lck, quorum
+from libais._handle import ServiceHandle
+from libais._sa_types import decode
+from libais._threads import cancellable
+from libais._timeouts import Countdown, check_seconds, timeout_error
+from libais.errors import (
+    BadHandleError,
+    CsException,
+    InterruptError,
+    LibraryError,
+    NoQuorumError,
+    NotSupportedError,
+    TimedOutError,
+    TryAgainError,
+    with_builtin,
+)
+from libais.limits import ANSWER_MARGIN, QUORUM_QUERY_TIMEOUT
+
+RETRY_PAUSE: Final = 0.05
+"""The seconds between two attempts to reach the daemon."""
+
+LOCK_RETRY: Final = 1.0
+"""The seconds for which a lock request that may not wait is repeated while the node grants no locks."""
+
+DISCONNECTED: Final = "the daemon exited or closed the connection"
+
+DISCONNECTION: Final = (LibraryError, BadHandleError, InterruptError)
+"""The errors of a call whose handle has broken or has been closed."""
+
+log: Final = logging.getLogger("libais")
+
+H = TypeVar("H", bound=ServiceHandle[Any])
+R = TypeVar("R")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """Something that a connection has lost.  `name` is that of the lock, queue, channel or group."""
+
+    kind: Literal["connection", "lock", "jobs", "events", "group"]
+    name: str
+    reason: str
+
+    def __str__(self) -> str:
+        return f"lost {self.kind}{f' {self.name!r}' if self.name else ''}: {self.reason}"
+
+
+class Link(Generic[H, R]):
+    """A handle and the object that was opened on it.  Both are opened again after the daemon has exited.
+
+    connect: creates the handle.  prepare: opens the object.  losses: lists what a broken handle took with it.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        connect: Callable[..., H],
+        prepare: Callable[[H], R],
+        losses: Callable[[R], Iterable[Loss]] = lambda _: (),
+        retry_for: float = math.inf,
+    ) -> None:
+        self.session = session
+        self.closed = False
+        self._connect, self._prepare, self._losses, self._retry_for = connect, prepare, losses, retry_for
+        self._opening = session.waiter.lock()
+        self._changing = threading.Lock()
+        """Protects `_ready`.  It is never held during a blocking call."""
+        self._handle: H | None = None
+        """The newest handle, which may still be opening its object."""
+        self._ready: tuple[H, R] | None = None
+        self.finish: Callable[[R], object] | None = None
+        """Called on closing, to hand over to the daemon what has not reached it yet."""
+        self.is_object_broken: Callable[[R], bool] = lambda _: False
+        """For an object that has a connection of its own."""
+        session.links.add(self)
+
+    # --- calls ---------------------------------------------------------------------------------
+
+    def call(
+        self, what: str, action: Callable[[R], T], timeout: float | None = None, *, repeatable: bool = True
+    ) -> T:
+        """Run an action that waits only for the cluster.  None selects the connection's timeout.
+
+        repeatable: the action may run again if the daemon has exited during it.
+        """
+        check_seconds(timeout)
+        return self._run(what, action, self.session.timeout if timeout is None else timeout, 0.0, repeatable)
+
+    def wait(
+        self,
+        what: str,
+        action: Callable[[R, float | None], T],
+        timeout: float | None,
+        *,
+        needs_quorum: bool = False,
+    ) -> T:
+        """Run an action that waits for other programs.  It gets the seconds left, and enforces them.
+
+        needs_quorum: if the action times out, check whether that is for lack of quorum.
+        """
+        countdown = Countdown(timeout)
+
+        def attempt(opened: R) -> T:
+            try:
+                return action(opened, countdown.left)
+            except NoQuorumError:
+                if countdown.left == 0:
+                    raise
+                raise TryAgainError(what) from None
+            except TimedOutError:
+                if needs_quorum and self.session.lacks_quorum():
+                    raise NoQuorumError(what) from None
+                raise
+
+        return self._run(what, attempt, timeout, ANSWER_MARGIN, True)
+
+    async def await_action(
+        self, what: str, action: Callable[[R, float | None], Awaitable[T]], timeout: float | None
+    ) -> T:
+        """Run a coroutine as `wait` runs an action.  Only reconnecting needs a thread."""
+        countdown = Countdown(timeout)
+        while True:
+            ready = self._ready
+            if ready is None or self._is_broken(ready):
+                await cancellable(lambda: self.wait(what, lambda *_: None, countdown.left))
+                continue
+            try:
+                return await action(ready[1], countdown.left)
+            except CsException as error:
+                if not (isinstance(error, DISCONNECTION) and self._is_broken(ready)):
+                    raise in_python_terms(error, what) from None
+
+    def _run(
+        self, what: str, action: Callable[[R], T], seconds: float | None, margin: float, repeatable: bool
+    ) -> T:
+        limit = deadline.Deadline(None if seconds is None else seconds + margin)
+        unreachable: CsException | None = None
+        with using_directory(self.session.directory):
+            try:
+                with limit:
+                    while True:
+                        unreachable = None
+                        has_begun = False
+                        try:
+                            ready = self._get()
+                            has_begun = True
+                            return action(ready[1])
+                        except TryAgainError as error:
+                            if isinstance(error, NoQuorumError) and margin and has_begun:
+                                raise
+                        except (*DISCONNECTION, NotSupportedError) as error:
+                            self._check_usable()
+                            if has_begun and not (repeatable and self._is_broken(ready)):
+                                raise
+                            if isinstance(error, NotSupportedError) and self._handle is not None:
+                                raise  # otherwise the daemon may be loading or unloading its services
+                            unreachable = error
+                        self.session.waiter.sleep(RETRY_PAUSE)
+                        limit.check()
+            except deadline.Expired as expired:
+                if expired.deadline is not limit:
+                    raise
+                what = f"{what} timed out after {seconds:.3g} s"
+                if unreachable is not None:
+                    raise with_builtin(type(unreachable)(f"{what}: {unreachable.what}", advice="")) from None
+                raise with_builtin(timeout_error(what)) from None
+            except CsException as error:
+                raise in_python_terms(error, what) from None
+
+    def _check_usable(self) -> None:
+        if os.getpid() != self.session.pid:
+            raise BadHandleError("", advice="the connection belongs to the parent process: connect again")
+        if self.closed or self.session.closed:
+            raise BadHandleError("", advice="it is closed")
+
+    # --- life cycle ----------------------------------------------------------------------------
+
+    def _is_broken(self, ready: tuple[H, R]) -> bool:
+        return ready[0]._connection.is_broken or self.is_object_broken(ready[1])
+
+    def _get(self) -> tuple[H, R]:
+        ready = self._ready
+        if ready is not None and not self._is_broken(ready):
+            return ready
+        self._check_usable()
+        self.drop_if_broken()
+        if self is not self.session.locks:
+            self.session.locks._get()  # its handle notices when the daemon exits
+        with deadline.holding(self._opening):
+            return self._ready or self._open()
+
+    def _open(self) -> tuple[H, R]:
+        self._handle = None
+        self._handle = handle = self._connect(retry_for=0.0, waiter=self.session.waiter)
+        try:
+            self._check_usable()  # `close` may have missed this handle
+            handle.retry_for = self._retry_for
+            self._ready = ready = handle, self._prepare(handle)
+        except BaseException:
+            handle.close()
+            raise
+        return ready
+
+    def drop_if_broken(self) -> None:
+        """Close a handle whose daemon has gone, and report its losses once."""
+        with self._changing:
+            ready = self._ready
+            if ready is None or not self._is_broken(ready):
+                return
+            self._ready = None
+        losses = [] if self.closed or self.session.closed else list(self._losses(ready[1]))
+        ready[0].close()
+        for loss in losses:
+            self.session.report(loss)
+
+    def close(self) -> None:
+        """Close the handle permanently.  This never fails, and blocked calls raise an error."""
+        was_closed, self.closed = self.closed, True
+        self.session.links.discard(self)
+        ready = self._ready
+        try:
+            if ready is not None and self.finish is not None and not was_closed:
+                with contextlib.suppress(CsException, deadline.Expired), deadline.Deadline(ANSWER_MARGIN):
+                    self.finish(ready[1])
+        finally:
+            if (handle := self._handle) is not None:
+                handle.close()
+
+
+def in_python_terms(error: CsException, what: str) -> CsException:
+    """Return `error` as a built-in exception, with `what` instead of the name of a C function."""
+    _, _, detail = error.what.partition(": ")
+    is_useful = detail and error.what != what and not isinstance(error, TimedOutError | TryAgainError)
+    return with_builtin(error, f"{what}: {detail}" if is_useful else what)
+
+
+class Session:
+    """The state of one connection, which its locks, queues, channels and groups refer to."""
+
+    def __init__(self, timeout: float | None, on_lost: Callable[[Loss], object] | None) -> None:
+        check_seconds(timeout)
+        self.timeout = timeout
+        self.closed = False
+        self.pid = os.getpid()
+        self.directory = socket_directory()
+        self.waiter = default_waiter()
+        self.links: set[Link[Any, Any]] = set()
+        self._on_lost = on_lost
+        self._reported: weakref.WeakKeyDictionary[lck.Lock, Loss] = weakref.WeakKeyDictionary()
+        self.locks: Link[lck.Handle, lck.Handle] = Link(
+            self, lck.Handle, self._start_watching, self._losses_of_locks, LOCK_RETRY
+        )
+        self.quorum: Link[quorum.Handle, quorum.Handle] = Link(self, quorum.Handle, lambda handle: handle)
+
+    def lacks_quorum(self) -> bool:
+        """Return True if the daemon reports promptly that it has no quorum."""
+        try:
+            return not self.quorum.call("quorum", quorum.Handle.getquorate, QUORUM_QUERY_TIMEOUT)
+        except CsException:
+            return False
+
+    def report(self, loss: Loss) -> None:
+        """Pass a loss to the program, or log it."""
+        if self._on_lost is None:
+            log.warning("%s", loss)
+            return
+        try:
+            self._on_lost(loss)
+        except Exception:
+            log.exception("on_lost failed for: %s", loss)
+
+    def _start_watching(self, handle: lck.Handle) -> lck.Handle:
+        threading.Thread(target=self._watch, args=(handle,), name="libais.connection", daemon=True).start()
+        return handle
+
+    def _watch(self, handle: lck.Handle) -> None:
+        """Report lost locks and the daemon's exit, even while the program makes no call."""
+        with contextlib.suppress(CsException):
+            for event in handle.events():
+                if event.lock is not None:
+                    reason = "the node was cut off or is stopping, or an operator released the lock"
+                    for loss in self._new_losses([event.lock], reason):
+                        self.report(loss)
+        for link in [self.locks, *self.links.copy()]:
+            link.drop_if_broken()
+
+    def _losses_of_locks(self, handle: lck.Handle) -> Iterable[Loss]:
+        yield Loss("connection", "", DISCONNECTED)
+        yield from self._new_losses(
+            [one for one in handle._locks.copy().values() if one.number], DISCONNECTED
+        )
+
+    def _new_losses(self, locks: Iterable[lck.Lock], reason: str) -> Iterable[Loss]:
+        """Yield a loss for each lock that has had none.  A stopping daemon sends a notice and then exits."""
+        for lock in locks:
+            loss = Loss("lock", decode(lock.name), reason)
+            if self._reported.setdefault(lock, loss) is loss:
+                yield loss
+
+    def close(self) -> None:
+        """Close all handles.  The locks are released last, because they may protect the rest."""
+        self.closed = True
+        for link in [*(self.links - {self.locks}), self.locks]:
+            link.close()

@@ -1,0 +1,167 @@
+"""Event channels and process groups, which subscribe or join again after a restart of the daemon."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from typing import Any, Generic, TypeVar
+
+from aisexec_ipc.layout import Buffer
+from libais import cpg, evt
+from libais._evt_types import Pattern
+from libais._handle import ServiceHandle
+from libais._threads import cancellable, threaded
+from libais._timeouts import Countdown
+from libais.connection.base import Named
+from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session
+from libais.errors import BadHandleError, BadOperationError, CsException, TimedOutError
+
+E = TypeVar("E")
+
+
+class Stream(Named[H, R], Generic[H, R, E]):
+    """A source of items.  `for` and `async for` receive them until it is closed."""
+
+    def get(self, timeout: float | None = None) -> E:
+        """Wait for the next item.  Raises TimeoutError after `timeout` seconds; None waits indefinitely."""
+        raise NotImplementedError
+
+    async def aget(self, timeout: float | None = None) -> E:
+        """Wait as `get` does, from asyncio.  Cancelling the task loses no item."""
+        raise NotImplementedError
+
+    def __iter__(self) -> Iterator[E]:
+        while True:
+            try:
+                item = self.get()
+            except CsException:
+                if self.closed:
+                    return
+                raise
+            yield item
+
+    async def __aiter__(self) -> AsyncIterator[E]:
+        while True:
+            try:
+                item = await self.aget()
+            except CsException:
+                if self.closed:
+                    return
+                raise
+            yield item
+
+
+class Subscription(Stream[H, R, E]):
+    """A stream whose items are the events of a handle."""
+
+    def __init__(self, kind: str, name: str, link: Link[H, R], timeout: float | None) -> None:
+        self._unread: deque[E] = deque()
+        super().__init__(kind, name, link, timeout)
+
+    def get(self, timeout: float | None = None) -> E:
+        return self._link.wait(f"receiving from {self._what}", self._get, timeout)
+
+    async def aget(self, timeout: float | None = None) -> E:
+        return await cancellable(lambda: self.get(timeout), self._unread.appendleft)
+
+    def _get(self, opened: R, timeout: float | None) -> E:
+        countdown = Countdown(timeout)
+        while not self._unread:
+            self._receive(opened, countdown.left)
+        return self._unread.popleft()
+
+    def _receive(self, opened: R, timeout: float | None) -> None:
+        """Wait for one event, and append it to `_unread` if the program is to get it."""
+        raise NotImplementedError
+
+
+def _next_event(handle: ServiceHandle[E], timeout: float | None) -> E:
+    for event in handle.events(timeout):
+        return event
+    if handle.closed:
+        raise BadHandleError("")
+    raise TimedOutError("", advice="nothing arrived within the timeout")
+
+
+class Events(Subscription[evt.Handle, tuple[evt.Handle, evt.Channel], evt.Event]):
+    """An event channel.  A subscriber gets the events that are published while it is connected."""
+
+    def __init__(
+        self, session: Session, name: str, patterns: Sequence[Pattern], subscribe: bool, timeout: float | None
+    ) -> None:
+        def prepare(handle: evt.Handle) -> tuple[evt.Handle, evt.Channel]:
+            channel = handle.open(name)
+            if subscribe:
+                channel.subscribe(*patterns)
+            return handle, channel
+
+        self._is_subscribed = subscribe
+        losses = [Loss("events", name, DISCONNECTED)] if subscribe else []
+        super().__init__("channel", name, Link(session, evt.Handle, prepare, lambda _: losses), timeout)
+
+    def publish(
+        self,
+        data: Buffer = b"",
+        patterns: str | bytes | Iterable[str | bytes] = (),
+        *,
+        timeout: float | None = None,
+        **attributes: Any,
+    ) -> int:
+        """Publish an event and return its id.  For the arguments, see `libais.evt.Channel.publish`.
+
+        Raises ConnectionError if the daemon exits during the call; the event may have been published.
+        """
+        return self._link.call(
+            f"publishing on {self._what}",
+            lambda opened: opened[1].publish(data, patterns, **attributes),
+            timeout,
+            repeatable=False,
+        )
+
+    apublish = threaded(publish)
+
+    def _receive(self, opened: tuple[evt.Handle, evt.Channel], timeout: float | None) -> None:
+        if not self._is_subscribed:
+            raise BadOperationError("", advice="the channel was opened with subscribe=False")
+        event = _next_event(opened[0], timeout)
+        assert isinstance(event, evt.Event)  # the channel is not opened with open_async
+        if event.lost:
+            self._link.session.report(Loss("events", self.name, "the program did not read them in time"))
+        else:
+            self._unread.append(event)
+
+
+class Group(Subscription[cpg.Handle, cpg.Handle, cpg.Deliver | cpg.ConfigChange]):
+    """A process group.  All members get its messages and membership changes in the same order."""
+
+    def __init__(self, session: Session, name: str, timeout: float | None) -> None:
+        link = Link(session, cpg.Handle, self._join, lambda _: [Loss("group", name, DISCONNECTED)])
+        link.finish = cpg.Handle.finalize  # the daemon drops the messages that it has not read yet
+        super().__init__("group", name, link, timeout)
+
+    def _join(self, handle: cpg.Handle) -> cpg.Handle:
+        handle.join(self.name)
+        while not isinstance(event := _next_event(handle, None), cpg.ConfigChange):
+            pass
+        self._unread.append(event)
+        return handle
+
+    def send(self, data: Buffer, timeout: float | None = None) -> None:
+        """Send a message to all members, including this one.
+
+        Raises ConnectionError if the daemon exits during the call; the message may have been sent.
+        """
+        what = f"sending to {self._what}"
+        self._link.call(what, lambda handle: handle.mcast_joined(data), timeout, repeatable=False)
+
+    def members(self, timeout: float | None = None) -> tuple[cpg.Process, ...]:
+        """Return the processes that are in the group."""
+        return self._link.call(self._what, lambda handle: handle.membership_get(self.name), timeout)
+
+    asend = threaded(send)
+    amembers = threaded(members)
+
+    def _receive(self, opened: cpg.Handle, timeout: float | None) -> None:
+        event = _next_event(opened, timeout)
+        if not isinstance(event, cpg.TotemChange):
+            self._unread.append(event)

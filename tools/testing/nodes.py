@@ -1,0 +1,254 @@
+"""Starts, stops and partitions daemons that run beside the machine's own.
+
+Each daemon serves its clients through sockets in its own directory. A test can therefore reach every node,
+even one that is in another network namespace or is isolated from its peers.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final, Self
+
+from aisexec.config.development import FOREIGN_VARIABLES, provide_key, write_configuration
+from aisexec_ipc.addresses import DIRECTORY_VARIABLE, using_directory
+from aisexec_ipc.blackbox import ring_path
+from libais import quorum
+from libais.errors import CsException
+
+from ..lab import Network
+
+TIMEOUT: Final = 60.0
+"""Seconds for a daemon to start or stop, or for a membership to form. This allows for a busy machine."""
+
+POLL: Final = 0.05
+PORT: Final = 5405
+
+CLUSTER_TOKEN_MS: Final = 1000
+"""With this token timeout, the locks of a lost node are released after about four seconds."""
+
+DAEMON: Final = (sys.executable, "-m", "aisexec.main")
+
+
+class Node:
+    """One daemon and the programs that a test has started on it. `dev_node` and `Cluster` create nodes."""
+
+    def __init__(
+        self, nodeid: int, directory: Path, command: Sequence[str], variables: dict[str, str] | None = None
+    ) -> None:
+        self.nodeid = nodeid
+        self.directory = directory
+        """The directory of the daemon's sockets and state."""
+        self._command = command
+        self._variables = variables or {}
+        self._log = directory.with_suffix(".log")
+        self._daemon: subprocess.Popen[bytes] | None = None
+        self._programs: list[subprocess.Popen[Any]] = []
+
+    def __repr__(self) -> str:
+        return f"<node {self.nodeid} in {self.directory}>"
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The environment for a process that is to connect to this node."""
+        return {**os.environ, DIRECTORY_VARIABLE: str(self.directory)}
+
+    @property
+    def is_running(self) -> bool:
+        """True while the daemon's process exists."""
+        return self._daemon is not None and self._daemon.poll() is None
+
+    def log(self) -> str:
+        """Return the log of all runs of the daemon."""
+        return self._log.read_text(errors="replace") if self._log.exists() else ""
+
+    def selected(self) -> AbstractContextManager[None]:
+        """Return a context in which this thread or task opens its connections to this node."""
+        return using_directory(str(self.directory))
+
+    def popen(self, arguments: Sequence[str | Path], **options: Any) -> subprocess.Popen[Any]:
+        """Start a program that connects to this node. `options` are those of `subprocess.Popen`."""
+        variables = options.pop("env", None)
+        environment = {**(os.environ if variables is None else variables)}
+        environment[DIRECTORY_VARIABLE] = str(self.directory)
+        self._programs.append(subprocess.Popen(arguments, env=environment, **options))
+        return self._programs[-1]
+
+    def start(self, *, wait: bool = True) -> None:
+        """Start the daemon with its stored state. With `wait`, return once it serves clients."""
+        if self.is_running:
+            raise RuntimeError(f"node {self.nodeid} is already running")
+        environment = self.environment | self._variables
+        for name in FOREIGN_VARIABLES:
+            environment.pop(name, None)
+        with self._log.open("ab") as log:
+            # In its own session, the daemon outlasts a Ctrl-C until the test has cleaned up.
+            self._daemon = subprocess.Popen(
+                self._command,
+                cwd=self.directory,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        if wait:
+            _wait([self], lambda: self.view() is not None, "the daemon to serve clients")
+
+    def stop(self) -> None:
+        """Shut the daemon down cleanly. The programs keep running."""
+        self._signal(signal.SIGTERM)
+
+    def restart(self) -> None:
+        """Stop the daemon and start it again. The programs keep running."""
+        self.stop()
+        self.start()
+
+    def kill(self) -> None:
+        """Crash the node: send SIGKILL to the daemon and to the programs that `popen` has started."""
+        self._signal(signal.SIGKILL)
+        for program in self._programs:
+            program.kill()
+            program.wait(TIMEOUT)
+
+    def view(self) -> quorum.QuorumChange | None:
+        """Return the node's `members` and whether it is `quorate`, or None if it does not serve clients."""
+        with suppress(CsException), self.selected(), quorum.Handle(connect_timeout=TIMEOUT) as handle:
+            handle.trackstart(quorum.Track.CURRENT)
+            return next((one for one in handle.events(TIMEOUT) if isinstance(one, quorum.QuorumChange)), None)
+        return None
+
+    def close(self) -> None:
+        """Kill the node's processes and remove the daemon's flight recorder."""
+        self.kill()
+        for program in self._programs:
+            for stream in filter(None, (program.stdin, program.stdout, program.stderr)):
+                with suppress(OSError):
+                    stream.close()
+        Path(ring_path(str(self.directory))).unlink(missing_ok=True)
+
+    def _signal(self, number: signal.Signals) -> None:
+        if self._daemon is None:
+            return
+        self._daemon.send_signal(number)
+        self._daemon.wait(TIMEOUT)
+        # A killed daemon leaves the rings of its clients behind.
+        for rings in Path("/dev/shm").glob(f"qb-{self._daemon.pid}-*"):
+            shutil.rmtree(rings, ignore_errors=True)
+        self._daemon = None
+
+
+@contextmanager
+def dev_node() -> Iterator[Node]:
+    """Run `aisexec --dev` in a temporary directory, and yield its node once it has quorum."""
+    with tempfile.TemporaryDirectory(prefix="aisexec-") as temporary:
+        directory = Path(temporary, "node1")
+        directory.mkdir(0o700)
+        dies_with_caller = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
+        node = Node(1, directory, [*dies_with_caller, *DAEMON, "--dev", str(directory)])
+        try:
+            node.start(wait=False)
+            _wait([node], lambda: _has_view(node, [1], quorate=True), "quorum")
+            yield node
+        finally:
+            node.close()
+
+
+def why_no_cluster() -> str:
+    """Return what this machine lacks to run a `Cluster`, or an empty string."""
+    if os.geteuid() != 0:
+        return "needs root, to create network namespaces"
+    if missing := [name for name in ("ip", "nsenter", "setpriv", "unshare") if shutil.which(name) is None]:
+        return f"needs the commands {', '.join(missing)} (packages iproute2 and util-linux)"
+    probe = subprocess.run(["unshare", "--net", "true"], capture_output=True, text=True, check=False)
+    return f"needs the right to create network namespaces: {probe.stderr.strip()}" if probe.returncode else ""
+
+
+class Cluster:
+    """A context manager that runs three nodes, each in a network namespace. `cluster[1]` is the first."""
+
+    def __init__(self) -> None:
+        self.nodes: list[Node] = []
+        self._isolated: set[int] = set()
+        self._cleanup = ExitStack()
+
+    def __enter__(self) -> Self:
+        if reason := why_no_cluster():
+            raise RuntimeError(f"a cluster {reason}")
+        with ExitStack() as cleanup:
+            top = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="aisexec-")))
+            self._network = cleanup.enter_context(Network(top.name))
+            hosts = [self._network.add_host(nodeid) for nodeid in (1, 2, 3)]
+            addresses = [host.address for host in hosts]
+            for nodeid, host in enumerate(hosts, start=1):
+                directory = top / f"node{nodeid}"
+                directory.mkdir()
+                configuration = write_configuration(directory, addresses, PORT, CLUSTER_TOKEN_MS)
+                command = host.enter([*DAEMON, "-f", "-c", str(configuration), "-l", str(directory / "pid")])
+                node = Node(nodeid, directory, command, provide_key(top))
+                cleanup.callback(node.close)
+                node.start(wait=False)
+                self.nodes.append(node)
+            self.settle()
+            self._cleanup = cleanup.pop_all()
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self._cleanup.close()
+
+    def __getitem__(self, nodeid: int) -> Node:
+        if not 1 <= nodeid <= len(self.nodes):
+            raise KeyError(f"there is no node {nodeid}: the nodes are 1 to {len(self.nodes)}")
+        return self.nodes[nodeid - 1]
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self.nodes)
+
+    def isolate(self, nodeid: int) -> None:
+        """Partition the network between one node and the others, and wait until both sides have noticed."""
+        self._network.unplug(self[nodeid].nodeid)
+        self._isolated.add(nodeid)
+        self.settle()
+
+    def heal(self) -> None:
+        """Reconnect all isolated nodes, and wait until the running nodes form one membership."""
+        while self._isolated:
+            self._network.plug_in(self._isolated.pop())
+        self.settle()
+
+    def settle(self) -> None:
+        """Wait until every running node reports the members that it can reach, and the matching quorum."""
+        started = [node for node in self.nodes if node._daemon is not None]
+        connected = [node.nodeid for node in started if node.nodeid not in self._isolated]
+
+        def is_settled(node: Node) -> bool:
+            members = connected if node.nodeid in connected else [node.nodeid]
+            return _has_view(node, members, quorate=2 * len(members) > len(self.nodes))
+
+        _wait(started, lambda: all(map(is_settled, started)), "the membership to settle")
+
+
+def _has_view(node: Node, members: list[int], *, quorate: bool) -> bool:
+    view = node.view()
+    return view is not None and sorted(view.members) == members and view.quorate == quorate
+
+
+def _wait(nodes: Sequence[Node], condition: Callable[[], bool], what: str) -> None:
+    """Poll `condition`. Raise RuntimeError if a daemon exits, or TimeoutError."""
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        for node in nodes:
+            if not node.is_running:
+                raise RuntimeError(f"the daemon of node {node.nodeid} has exited:\n{node.log()[-4000:]}")
+        if time.monotonic() > deadline:
+            logs = "".join(f"\n--- node {node.nodeid}\n{node.log()[-2000:]}" for node in nodes)
+            raise TimeoutError(f"waited {TIMEOUT:g} s for {what}{logs}")
+        time.sleep(POLL)
