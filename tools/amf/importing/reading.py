@@ -15,6 +15,7 @@ SIZE_MAX: Final = 16 << 20
 
 _DECLARED: Final = re.compile(rb"\s*<\?xml[^>]*?encoding\s*=\s*[\"']([\w.:-]+)")
 _COLOURS: Final = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\x1b\(B")
+_INVISIBLE: Final = {0xA0: " ", 0x202F: " ", 0: None, 0x1A: None, 0x200B: None, 0xFEFF: None}
 
 
 class UnreadableError(Exception):
@@ -42,6 +43,11 @@ def read(path: str) -> str:
         raise UnreadableError(0, f"the file has more than {SIZE_MAX >> 20} MiB", write)
     text = _COLOURS.sub("", decode(data))
     return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def visible(text: str) -> str:
+    """Return text without the invisible characters that come from copying out of web pages and terminals."""
+    return text.translate(_INVISIBLE)
 
 
 def decode(data: bytes) -> str:

@@ -1,0 +1,118 @@
+"""An import that is called exact places, promotes and orders resources as Pacemaker's scheduler does."""
+
+import os
+import re
+from dataclasses import replace
+
+import pytest
+
+from tests.crm_simulate.compare import differences
+from tests.crm_simulate.generate import NODES, Cib, generate
+from tests.crm_simulate.pacemaker import PROGRAM
+from tools.amf.importing.accounting import Result, Verdict
+from tools.amf.importing.command import convert
+
+pytestmark = pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils")
+
+AMF = """\
+service db {
+    agent = ocf:heartbeat:Stateful state=/run/dba
+    standby = all
+}
+service web {
+    agent = ocf:heartbeat:Dummy state=/run/weba
+    agent = ocf:heartbeat:Dummy state=/run/webb
+    agent = ocf:heartbeat:Dummy state=/run/webc
+    with = db
+    after = db
+}
+service dns {
+    agent = ocf:heartbeat:Dummy state=/run/dns
+    nodes = beta alpha
+    failback = yes
+}
+service free {
+    agent = ocf:heartbeat:Dummy state=/run/free
+}
+"""
+SERVICES = {"dba": "db", "weba": "web", "webb": "web", "webc": "web", "dns": "dns", "free": "free"}
+BY_HAND = Result(AMF, "", (), services=SERVICES)
+
+
+@pytest.fixture
+def known(tmp_path):
+    """The CIB that AMF translates. Pacemaker would break its ties differently."""
+    cib = Cib(NODES, {}, {})
+    cib.resource("db", "promotable")
+    cib.resource("web", "group")
+    cib.resource("dns")
+    cib.resource("free")
+    cib.constraint("colocation", rsc="web", with_rsc="db", with_rsc_role="Promoted", score="INFINITY")
+    cib.constraint("order", first="db", first_action="promote", then="web", then_action="start")
+    cib.constraint("location", rsc="dns", node="beta", score="1")
+    cib.constraint("location", rsc="dns", node="gamma", score="-INFINITY")
+    (tmp_path / "cib.xml").write_text(cib.text())
+    return tmp_path / "cib.xml"
+
+
+def test_ties_are_no_difference(known):
+    assert differences(known, BY_HAND) == []
+
+
+MISREADS = {
+    "score of 1": ("beta alpha", "alpha beta", "up, Pacemaker runs dns on beta, and aisexec on alpha"),
+    "ban": ("beta alpha", "beta gamma", "beta is lost, Pacemaker runs dns on alpha, and aisexec on gamma"),
+    "failback": ("failback = yes", "", "beta returns, Pacemaker runs dns on beta, and aisexec on alpha"),
+    "colocation": ("with = db", "nodes = beta", "Pacemaker runs weba on gamma, and aisexec on beta"),
+    "role": ("standby = all", "copies = all", "Pacemaker promotes dba on .*, and aisexec on no node"),
+    "replicas": ("standby = all", "standby = 1", "Pacemaker runs dba on alpha beta gamma, and"),
+    "lost order": ("after = db", "", "only Pacemaker waits for 'promote dba' before 'start weba'"),
+    "added order": ("failback = yes", "after = free", "only aisexec waits for 'start free' before"),
+    "swapped steps": (r"weba(\n.*)webb", r"webb\1weba", "only Pacemaker waits for 'start weba' before"),
+}
+
+
+@pytest.mark.parametrize("misread", MISREADS)
+def test_planted_misread_is_noticed(known, misread):
+    right, wrong, expected = MISREADS[misread]
+    found = differences(known, replace(BY_HAND, amf=re.sub(right, wrong, AMF)))
+    assert re.search(expected, "\n".join(found)), found
+
+
+@pytest.mark.parametrize(
+    ("seed", "warning"),
+    [
+        (6, "makes room for the one that gives way"),
+        (148, "makes room for the one that gives way"),
+        (464, "does not return to a preferred node"),
+        (480, "a copy does not move"),
+        (499, "Pacemaker may leave it stopped"),
+    ],
+)
+def test_known_disagreement_is_reported(tmp_path, seed, warning):
+    (tmp_path / "cib.xml").write_text(generate(seed))
+    assert any(warning in one.reason for one in convert(str(tmp_path / "cib.xml")).remarks)
+
+
+def test_new_name_of_a_property_overrides_the_old_one(tmp_path):
+    cib = Cib(NODES, {"stonith-enabled": "true", "fencing-enabled": "false"}, {})
+    cib.resource("web")
+    (tmp_path / "cib.xml").write_text(cib.text())
+    assert convert(str(tmp_path / "cib.xml")).verdict is Verdict.EXACT
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [range(12), *(pytest.param(range(n, n + 25), marks=pytest.mark.more) for n in range(100, 600, 25))],
+    ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}",
+)
+def test_exact_import_agrees_with_pacemaker(tmp_path, seeds):
+    judged = {}
+    for seed in seeds:
+        path = tmp_path / f"{seed}.xml"
+        path.write_text(generate(seed))
+        result = convert(str(path))
+        if result.verdict is Verdict.EXACT:
+            judged[path] = differences(path, result)
+    assert {path: found for path, found in judged.items() if found} == {}
+    assert len(judged) >= len(seeds) // 8, "too few imports are exact for the comparison to mean anything"
