@@ -1,4 +1,4 @@
-"""Watches a lock's lease for `aisexec-lck run`, because a hung daemon cannot report that it has expired."""
+"""Watches a lock's lease for `aisctl lock run`, because a hung daemon cannot report that it has expired."""
 
 from __future__ import annotations
 

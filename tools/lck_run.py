@@ -1,4 +1,4 @@
-"""Runs the command of `aisexec-lck run`, and stops all its processes when the lock is lost.
+"""Runs the command of `aisctl lock run`, and stops all its processes when the lock is lost.
 
 The command runs under a guard process (see guard.foreground). If this process or the guard is killed, the
 other one stops the command.
@@ -66,7 +66,7 @@ class Command:
         with self._guard_end as other, os.fdopen(os.memfd_create("command"), "w+b") as arguments:
             arguments.write(b"\0".join(map(os.fsencode, self._argv)))
             arguments.seek(0)
-            passed = other.fileno(), self._lock.fileno(), arguments.fileno()
+            passed = other.fileno(), self._lock.handle.fileno(), arguments.fileno()
             self._guard = subprocess.Popen(
                 launch("foreground", *passed, os.getpgrp()),
                 env=self._environment,

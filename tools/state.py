@@ -16,11 +16,13 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from aisexec_ipc.health import durable_health
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, format_nodes
 from libais import cmap, quorum
 from libais.errors import CsException, NotExistError
 
 from . import stored
+from .health import DurableHealth, Health, HealthUnavailable, read_health
 
 OK, FAILED = 0, 1
 
@@ -28,6 +30,9 @@ NOT_WAITING = "Durable state is not waiting for any node."
 
 CONNECT_TIMEOUT = 10.0
 """Seconds to wait for a daemon that is starting."""
+
+SETTLE_TIMEOUT = 3.0
+"""Seconds for which `status` waits for a membership change to end."""
 
 GO_ON_TIMEOUT = 10.0
 """Seconds to wait for the nodes to resume after `go-on`."""
@@ -38,7 +43,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser("aisexec-state", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     commands = parser.add_subparsers(dest="action", metavar="ACTION")
-    text = "show whether durable state is blocked by absent nodes or the disk (default); exit status 1 if so"
+    text = "show whether durable state is available (default); exit status 1 if not, or if the disk fails"
     commands.add_parser("status", help=text)
     text = "resume without nodes that are permanently gone; data that only they have is lost"
     commands.add_parser("go-on", help=text)
@@ -73,34 +78,44 @@ def query_daemon() -> stored.DaemonStatus:
 
 
 def show(keys: cmap.Handle) -> int:
-    """Print the status of durable state and return the exit status."""
-    nodes, failure = _text(keys, AWAITED_KEY), _text(keys, DISK_KEY)
-    if failure:
-        print(f"Cannot write the journal on this node: {failure}")
-    if nodes:
-        print(f"Durable state is waiting for {format_nodes(nodes)}, which may have newer data.")
-        print("If that data is permanently lost, run: aisexec-state go-on")
-    elif not failure:
-        print(NOT_WAITING)
-    return FAILED if nodes or failure else OK
+    """Print the health of durable state and return the exit status."""
+    deadline = time.monotonic() + SETTLE_TIMEOUT
+    while (durable := _read_durable(keys)).state is Health.UNKNOWN and time.monotonic() < deadline:
+        time.sleep(0.1)
+    print("\n".join(filter(None, (durable.reason, durable.next_step))))
+    return FAILED if durable.state.exit_status else OK
+
+
+def _read_durable(keys: cmap.Handle) -> DurableHealth:
+    try:
+        return read_health(services=False).durable
+    except HealthUnavailable:  # release 1.3.4 and corosync have only the keys
+        with quorum.Handle() as votes:
+            return durable_health(_text(keys, AWAITED_KEY), _text(keys, DISK_KEY), quorate=votes.getquorate())
 
 
 def go_on(keys: cmap.Handle) -> int:
-    """Force durable state to resume without the awaited nodes, and return the exit status."""
-    nodes = _text(keys, AWAITED_KEY)
-    if not nodes:
-        print(NOT_WAITING)
-        return OK
+    """Run `aisexec-state go-on`, and return the exit status."""
+    nodes = awaited_nodes(keys)
+    print(resume_without(keys, nodes) if nodes else NOT_WAITING)
+    return OK
+
+
+def awaited_nodes(keys: cmap.Handle) -> str:
+    """Return the ids of the nodes that durable state is waiting for, as the daemon publishes them."""
+    return _text(keys, AWAITED_KEY)
+
+
+def resume_without(keys: cmap.Handle, nodes: str) -> str:
+    """Force durable state to resume without the awaited nodes, and return a confirmation. Raises Failure."""
     keys.set_string(FORCE_RESUME_KEY, nodes)
     deadline = time.monotonic() + GO_ON_TIMEOUT
-    while _text(keys, AWAITED_KEY):
+    while awaited_nodes(keys):
         if time.monotonic() > deadline:
             text = f"durable state has not resumed within {GO_ON_TIMEOUT:g} s; see the daemon's log"
-            print(f"aisexec-state: {text}", file=sys.stderr)
-            return FAILED
+            raise stored.Failure(text)
         time.sleep(0.1)
-    print(f"Durable state resumed without {format_nodes(nodes)}.")
-    return OK
+    return f"Durable state resumed without {format_nodes(nodes)}."
 
 
 def _text(keys: cmap.Handle, key: str) -> str:

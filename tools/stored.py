@@ -1,4 +1,4 @@
-"""The subcommands of aisexec-state that work on a node's files: list, show, backup and restore."""
+"""List, show, back up and restore the durable state in a node's files."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from aisexec.config import load
@@ -104,19 +104,30 @@ class DaemonStatus(NamedTuple):
     """Why other nodes may have newer state, as a phrase such as "has no quorum"; empty if they cannot."""
 
 
-def run(parsed: argparse.Namespace, query_daemon: Callable[[], DaemonStatus]) -> None:
-    """Run a subcommand. Raises Failure."""
+@contextmanager
+def reporting_failures() -> Iterator[None]:
+    """Turn the errors of the state directory and its lock into Failure."""
     try:
+        yield
+    except (StateError, LockError) as error:
+        raise Failure(error.text) from None
+
+
+def run(parsed: argparse.Namespace, query_daemon: Callable[[], DaemonStatus]) -> None:
+    """Run a subcommand of aisexec-state. Raises Failure."""
+    with reporting_failures():
         if parsed.action == "backup":
-            backup(parsed.file, query_daemon)
+            print(backup_summary(parsed.file, backup(parsed.file, query_daemon, _warn)))
         elif parsed.action == "restore":
-            restore(parsed.file)
+            print(restore_summary(restore(parsed.file)))
         elif parsed.action == "show":
             show(items(read(parsed.file)), parsed.name, parsed.section)
         else:
             list_items(items(read(parsed.file)))
-    except (StateError, LockError) as error:
-        raise Failure(error.text) from None
+
+
+def _warn(text: str) -> None:
+    print(f"aisexec-state: {text}", file=sys.stderr)
 
 
 # Reading stored state.
@@ -208,17 +219,28 @@ def list_items(found: list[Item]) -> None:
         print("No durable checkpoints or queues are stored.")
 
 
-def show(found: list[Item], name: str, section: str | None) -> None:
-    """Print the parts of the named item, or the raw data of one section. Raises Failure."""
+def items_named(found: list[Item], name: str) -> list[Item]:
+    """Return the checkpoint and the queue with this name. Raises Failure if there is neither."""
     named = [item for item in found if decode(item.name) == name]
     if not named:
         raise Failure(f"There is no durable checkpoint or queue named {name!r}")
+    return named
+
+
+def section_data(named: list[Item], section: str) -> bytes:
+    """Return the data of a section of the checkpoint among `named`. Raises Failure."""
+    sections = [part for item in named if item.kind == CHECKPOINT for part in item.parts]
+    data = next((part.data for part in sections if decode(part.name) == section), None)
+    if data is None:
+        raise Failure(f"{decode(named[0].name)!r} has no section {section!r}")
+    return data
+
+
+def show(found: list[Item], name: str, section: str | None) -> None:
+    """Print the parts of the named item, or the raw data of one section. Raises Failure."""
+    named = items_named(found, name)
     if section is not None:
-        sections = [part for item in named if item.kind == CHECKPOINT for part in item.parts]
-        data = next((part.data for part in sections if decode(part.name) == section), None)
-        if data is None:
-            raise Failure(f"{name!r} has no section {section!r}")
-        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.write(section_data(named, section))
         return
     for item in named:
         rows = [
@@ -247,8 +269,8 @@ def local_time(nanoseconds: int) -> str:
 # Backups.
 
 
-def backup(path: str, query_daemon: Callable[[], DaemonStatus]) -> None:
-    """Write a backup of this node's durable state. Raises Failure or StateError."""
+def backup(path: str, query_daemon: Callable[[], DaemonStatus], warn: Callable[[str], None]) -> list[Item]:
+    """Write a backup of this node's durable state, and return its items. Raises Failure or StateError."""
     state_dir = state_directory()
     status = DaemonStatus()
     with suppress(CsException):  # no daemon is running, so the disk has everything
@@ -260,19 +282,25 @@ def backup(path: str, query_daemon: Callable[[], DaemonStatus]) -> None:
     if status.stale_because and VIEW not in entries:
         raise Failure(f"This node has no durable state and {status.stale_because}. Back up another node.")
     if status.stale_because:
-        print(f"aisexec-state: the backup may be stale: this node {status.stale_because}", file=sys.stderr)
+        warn(f"the backup may be stale: this node {status.stale_because}")
     if VIEW in entries and not unpack_record(entries[VIEW])[2]:
         raise Failure("This node is still synchronising durable state. Run the backup on another node.")
     for name in SMALL_FILES:
         with suppress(FileNotFoundError), open(os.path.join(state_dir, name), "rb") as file:
             entries[FILE_PREFIX + name.encode()] = file.read()
     if not entries:
-        raise Failure(f"Nothing is stored in {state_dir}")
+        text = f"Nothing is stored in {state_dir}, so no backup was written."
+        raise Failure(f"{text} If the daemon uses another directory, set system.state_dir in corosync.conf.")
     try:
         _write(path, pack_backup(entries, int.from_bytes(os.urandom(8), "little")))
     except OSError as error:
         raise Failure(f"Cannot write {path}: {error.strerror}") from None
-    print(f"{path}: {summary(items(entries))}, {os.stat(path).st_size} bytes")
+    return items(entries)
+
+
+def backup_summary(path: str, found: list[Item]) -> str:
+    """Return the line that confirms a backup."""
+    return f"{path}: {summary(found)}, {os.stat(path).st_size} bytes"
 
 
 def _write(path: str, parts: Iterator[bytes]) -> None:
@@ -290,8 +318,8 @@ def _write(path: str, parts: Iterator[bytes]) -> None:
         raise
 
 
-def restore(path: str) -> None:
-    """Restore a backup into this node's state directory. Raises Failure, StateError or LockError."""
+def restore(path: str) -> list[Item]:
+    """Restore a backup on this node, and return its items. Raises Failure, StateError or LockError."""
     entries = read_backup(path)
     state_dir = enter_state_directory(state_directory())
     lock = NodeLock(state_dir)
@@ -313,7 +341,12 @@ def restore(path: str) -> None:
         raise Failure(f"Cannot write to {state_dir}: {error.strerror}") from None
     finally:
         lock.release()
-    print(f"{summary(items(kept))}. Restore the same backup on all nodes, then start them.")
+    return items(kept)
+
+
+def restore_summary(found: list[Item]) -> str:
+    """Return the line that confirms a restore."""
+    return f"{summary(found)}. Restore the same backup on all nodes, then start them."
 
 
 def _store_small_files(entries: Mapping[bytes, bytes | bytearray]) -> None:

@@ -13,15 +13,50 @@ groups:
             Its partition has too few votes: services are stopped there, and operations that need quorum block.
             Start the missing nodes or repair the network.
 
+      # The states are those of `aisctl status`. A node that is cut off reports "unknown", so it raises neither
+      # of the next two alerts for services that run elsewhere.
       - alert: AisexecServiceWithoutActive
         expr: >-
-          max by (job, cluster)
-          (aisexec_amf_services_without_active * on (instance, job) group_left (cluster) aisexec_cluster_info) > 0
+          max by (job, cluster, service)
+          (aisexec_service_health{state="failed"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} services have no active node, as seen by at least one node"
-          description: "Run `aisexec-amf` to list them, and `aisexec-amf why SERVICE` for the reason."
+          summary: "Service {{ $labels.service }} has failed"
+          description: "Run `aisctl status` for the reason and the next step."
+
+      - alert: AisexecServiceDegraded
+        expr: >-
+          max by (job, cluster, service)
+          (aisexec_service_health{state="degraded"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} is degraded"
+          description: "It may not survive the next failure. Run `aisctl status` for the reason and the next step."
+
+      - alert: AisexecServiceUnknown
+        expr: >-
+          min by (job, cluster, service)
+          (aisexec_service_health{state="unknown"} * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "No monitored node knows the state of service {{ $labels.service }}"
+          description: >-
+            It may be running on a node that is cut off, so do not start it by hand. Run `aisctl status` on each node.
+
+      # Covers faults that belong to no service, and a service that alternates between bad states.
+      - alert: AisexecClusterNotHealthy
+        expr: >-
+          max by (job, cluster)
+          (sum without (state) (aisexec_cluster_health{state=~"degraded|failed|unknown"})
+          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has not been healthy for 15 minutes"
+          description: "Run `aisctl status` for the reason and the next step."
 
       - alert: AisexecStateWaits
         expr: >-
@@ -32,8 +67,8 @@ groups:
         annotations:
           summary: "Durable state is waiting for nodes that may have newer data"
           description: >-
-            Clients cannot use durable state until they rejoin. `aisexec-state` lists these nodes; start them.
-            If they are permanently lost, run `aisexec-state go-on`.
+            Clients cannot use durable state until they rejoin. `aisctl status` lists these nodes; start them.
+            If they are permanently lost, run `aisctl state go-on`, which can lose data.
 
       - alert: AisexecDiskFailing
         expr: aisexec_durable_disk_failing == 1
@@ -42,7 +77,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write durable state to disk"
           description: >-
-            The disk is full or failing. Run `aisexec-state` on that node to see the error. Clients are unaffected
+            The disk is full or failing. Run `aisctl status` on that node to see the error. Clients are unaffected
             while the other nodes store enough copies.
 
       - alert: AisexecDown
@@ -65,19 +100,18 @@ groups:
             The machine is off or unreachable, or aisexec-exporter has stopped. If the node was removed
             permanently, this alert clears after a day.
 
-      # A partitioned node sees all others as missing, so count only the reports of quorate nodes.
+      # A node without quorum reports the others as "unknown", so it does not raise this alert.
       - alert: AisexecNodeMissing
         expr: >-
-          min by (job, cluster, node, name)
-          ((aisexec_node_joined and on (instance, job) aisexec_quorate == 1)
-          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 0
+          max by (job, cluster, node, name)
+          (sum without (state) (aisexec_node_state{state=~"lost|off"})
+          * on (instance, job) group_left (cluster) aisexec_cluster_info) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} ({{ $labels.name }}) is not in the ring"
           description: >-
-            It was shut down, has crashed or is unreachable. See "Membership change complete" in the other
-            nodes' logs for the reason.
+            It was shut down, has crashed or is unreachable. Run `aisctl node list` for the reason and the next step.
 
       - alert: AisexecNoSpareVote
         expr: aisexec_quorate == 1 and aisexec_votes == aisexec_votes_needed and aisexec_votes < aisexec_votes_expected
@@ -160,4 +194,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A message has waited {{ $value | humanizeDuration }} in a queue"
-          description: "The queue is not being read. `aisexec-msg` lists the queues and their readers."
+          description: "The queue is not being read. `aisctl queue list` lists the queues and their readers."

@@ -1,12 +1,25 @@
-"""The administrative commands of aisexec-amf, and how to detect that one has completed."""
+"""The administrative commands, and how to detect that one has completed."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
-from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
+from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
+
+CONNECT_TIMEOUT = 5.0
+"""Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
+
+COMMAND_TIMEOUT = 60.0
+"""Default for --timeout: seconds to wait for an administrative command to complete."""
+
+FENCE_TIMEOUT = 600.0
+"""Default for --timeout of `fence`, which may have to try several slow devices."""
+
+POLL_INTERVAL = 0.1
+"""Seconds between checks whether an administrative command has completed."""
 
 
 class AdminCommand(NamedTuple):
@@ -23,6 +36,9 @@ class AdminCommand(NamedTuple):
 ADMIN_COMMANDS: Mapping[str, AdminCommand] = MappingProxyType(
     {
         "move": AdminCommand(Operation.SI_SWAP, "move a service to another node", node=True),
+        "promote": AdminCommand(
+            Operation.PROMOTE_WITH_DATA_LOSS, "promote a replica that may lack acknowledged writes", node=True
+        ),
         "restart": AdminCommand(Operation.RESTART, "restart a service on its current node"),
         "repaired": AdminCommand(
             Operation.REPAIRED, "clear a failure, so that the entity can run services again"
@@ -58,6 +74,15 @@ STATES = {
 IN_TRANSITION = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
 
 
+def wait_for(amf: Handle, is_reached: Callable[[Sequence[Row]], bool], until: float) -> bool:
+    """Poll the status until it satisfies `is_reached`. Return False at the monotonic time `until`."""
+    while not is_reached(amf.entities()):
+        if time.monotonic() >= until:
+            return False
+        time.sleep(POLL_INTERVAL)
+    return True
+
+
 def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], entity: str, node: str) -> bool:
     """Return True if the rows in `now` show the operation's result and no transition is in progress."""
     own = named(now, entity)
@@ -69,6 +94,8 @@ def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], ent
     places = places_of(now, own)
     if operation is Operation.GONE:
         return all(row.entity is not Entity.ASSIGNMENT for row in places)
+    if operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        return _active(places) == {row.nodeid for row in named(now, node)}
     if operation is Operation.SI_SWAP:
         nodes = _active(places)
         wanted_node = {row.nodeid for row in named(now, node)} if node else set()

@@ -11,31 +11,35 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from enum import IntEnum
 from typing import NoReturn
 
 from aisexec.version import VERSION
 from libais import amf_admin
 from libais.amf_admin import Entity, Operation, RefusedError, Row
-from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import AccessError, CsException, InvalidParamError, NotExistError, TryAgainError
 
-from ..repeated import collapse_repeats
+from ..health import ClusterHealth, takeover_delay
 from ..running import advice
 from ..tables import print_table
-from .admin_commands import ADMIN_COMMANDS, is_done, named, places_of
-from .status import ago, as_json, as_text, health, name_of_cluster, role_of
+from .admin_commands import (
+    ADMIN_COMMANDS,
+    COMMAND_TIMEOUT,
+    CONNECT_TIMEOUT,
+    FENCE_TIMEOUT,
+    is_done,
+    named,
+    places_of,
+    wait_for,
+)
+from .history import HISTORY_HEAD, history_table
+from .status import ago, as_json, as_text, exit_status, health, name_of_cluster, read_warnings, role_of
 
 OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY = 0, 1, 64, 69, 75
 """Exit statuses. The last three come from sysexits.h."""
 
-CONNECT_TIMEOUT = 5.0
-"""Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
-
-COMMAND_TIMEOUT = 60.0
-"""Default for --timeout: seconds to wait for an administrative command to complete."""
-
-POLL_INTERVAL = 0.1
-"""Seconds between checks whether an administrative command has completed."""
+OLD_DAEMON = "The running daemon is older than this command, so this status may miss faults. Restart it."
 
 REFRESH = 1.0
 """Refresh interval of `status --watch`, in seconds."""
@@ -46,7 +50,7 @@ ENTITY is a service, a node, `cluster`, a service on one node (web/alpha), or a 
 exit status:
   0   success; for status: all services are healthy
   1   refused, timed out or unknown entity; for status: degraded
-  2   status only: a service is not active on any reachable node
+  2   status only: a service has failed, or its state is unknown from this node
   64  usage error
   69  cannot connect to the daemon
   75  the cluster is busy; try again"""
@@ -80,9 +84,19 @@ def build_parser() -> argparse.ArgumentParser:
     add("show", "show the detailed state of an entity", entity="")
     add("check", "validate an amf.conf and print each problem with its line", file="")
     add("import", "convert a Pacemaker or keepalived configuration to an amf.conf", file="")
+    add("fence-test", "ask the fence devices about one node or all, without switching anything", node="?")
+    add("fence", "fence a node with its fence devices", node="").add_argument(
+        "--timeout", type=float, default=FENCE_TIMEOUT, metavar="S", help="seconds to wait (default: 600)"
+    )
     for name, admin in ADMIN_COMMANDS.items():
         arguments = {"entity": ""} if admin.entity else {}
-        command = add(name, admin.text, **arguments, **({"node": "?"} if admin.node else {}))
+        loses_data = admin.operation is Operation.PROMOTE_WITH_DATA_LOSS
+        node = {"node": "" if loses_data else "?"} if admin.node else {}
+        command = add(name, admin.text, **arguments, **node)
+        if loses_data:
+            command.allow_abbrev = False
+            text = "confirm that all writes which this replica lacks are given up"
+            command.add_argument("--accept-data-loss", action="store_true", required=True, help=text)
         if admin.switch:
             command.add_argument("switch", choices=("on", "off"))
             command.add_argument("node", metavar="NODE", nargs="?", help="node name (default: all nodes)")
@@ -112,6 +126,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
             from .importing.command import main as import_file
 
             return import_file(parsed.file)
+        if parsed.action == "fence-test":
+            from .fence_commands import TEST_HEAD, device_table, fence_test
+
+            tests, problem = fence_test(parsed.node)
+            print_table(TEST_HEAD, device_table(tests))
+            return fail(problem) if problem else OK
         with amf_admin.Handle(retry_for=CONNECT_TIMEOUT) as amf:
             return HANDLERS.get(parsed.action, run_admin_command)(amf, parsed)
     except NotExistError as error:
@@ -147,8 +167,15 @@ def status(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     while True:
         rows = amf.entities()
         shown = of_entity(rows, parsed.entity) if parsed.entity else rows
-        state = health(with_assignments(rows, shown))
-        text = as_json(cluster, shown, state) if parsed.json else as_text(cluster, shown, time.time(), state)
+        model = _read_model(amf, shown)
+        if model is None:
+            state, warnings = health(with_assignments(rows, shown)), [*read_warnings(), OLD_DAEMON]
+        else:
+            state, warnings = exit_status(model), list(model.warnings)
+        if parsed.json:
+            text = as_json(cluster, shown, state, warnings, model)
+        else:
+            text = as_text(cluster, shown, time.time(), state, warnings, model)
         if not parsed.watch:
             print(text)
             return state
@@ -157,10 +184,22 @@ def status(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
         time.sleep(REFRESH)
 
 
+def _read_model(amf: amf_admin.Handle, shown: Sequence[Row]) -> ClusterHealth | None:
+    """Return the cluster's health with only the services in `shown`, or None if the daemon is too old."""
+    try:
+        model = amf.health()
+    except (InvalidParamError, AccessError):  # release 1.3.4 grants no right to a request that it lacks
+        return None
+    names = {row.label for row in shown if row.entity is Entity.INSTANCE}
+    return replace(model, services=tuple(one for one in model.services if one.name in names))
+
+
 def with_assignments(rows: Sequence[Row], shown: Sequence[Row]) -> list[Row]:
     """Return the shown rows plus all assignments of their services, which may be active on other nodes."""
     services = {row.name for row in shown if row.entity is Entity.INSTANCE}
-    return [row for row in rows if row in shown or (row.entity is Entity.ASSIGNMENT and row.name in services)]
+    listed = set(shown)
+    listed.update(row for row in rows if row.entity is Entity.ASSIGNMENT and row.name in services)
+    return [row for row in rows if row in listed]
 
 
 def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:
@@ -195,12 +234,14 @@ def why(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 def what_if(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     """Print a row for each service that would move if the given nodes failed."""
     known = {row.label: row.nodeid for row in amf.entities() if row.entity is Entity.NODE}
+    if (model := _read_model(amf, ())) is not None:
+        known |= {node.name: node.nodeid for node in model.nodes}
     known |= {str(nodeid): nodeid for nodeid in known.values()}
     unknown = [node for node in parsed.node if node not in known]
     if unknown:
         return fail(f"unknown node {unknown[0]}; known nodes: {', '.join(dict.fromkeys(known))}")
     rows = amf.what_if([known[node] for node in parsed.node])
-    table = [(row.label, row.of, row.note, f"{row.after / 1000:.1f} s" if row.nodeid else "") for row in rows]
+    table = [(row.label, row.of, row.note, takeover_delay(row)) for row in rows]
     print_table(("SERVICE", "FROM", "TO", "AFTER AT MOST"), table)
     if not rows:
         print("No service would have to move.")
@@ -209,20 +250,7 @@ def what_if(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 
 def history(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     """Print recent service events, oldest first, with repeats collapsed."""
-    changes, now = reversed(amf.history(parsed.entity or "")), time.time()
-    collapsed = collapse_repeats(
-        changes, lambda row: f"{row.label} {row.of} {row.note}", lambda row: row.since / 1e9
-    )
-    rows = [
-        (
-            time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(row.since / 1e9)),
-            row.label,
-            row.of,
-            row.note + times.words(now),
-        )
-        for row, times in collapsed
-    ]
-    print_table(("TIME", "SERVICE", "NODE", "WHAT"), rows)
+    print_table(HISTORY_HEAD, history_table(amf.history(parsed.entity or ""), time.time()))
     return OK
 
 
@@ -292,14 +320,17 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     if parsed.no_wait:
         return OK
     until = time.monotonic() + parsed.timeout
-    while not is_done(operation, before, amf.entities(), entity, node):
-        if time.monotonic() >= until:
-            return fail(
-                f"command accepted, but not complete after {parsed.timeout:g} s (--timeout); see"
-                f" `aisexec-amf why {entity}`"
-            )
-        time.sleep(POLL_INTERVAL)
-    return OK
+    if wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until):
+        return OK
+    text = f"command accepted, but not complete after {parsed.timeout:g} s (--timeout)"
+    return fail(f"{text}; see `aisexec-amf why {entity}`")
+
+
+def fence(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
+    """Fence a node, and wait until that has succeeded or failed."""
+    from . import fence_commands
+
+    return fail(problem) if (problem := fence_commands.fence(amf, parsed.node, parsed.timeout)) else OK
 
 
 HANDLERS: dict[str, Callable[[amf_admin.Handle, argparse.Namespace], int]] = {
@@ -308,6 +339,7 @@ HANDLERS: dict[str, Callable[[amf_admin.Handle, argparse.Namespace], int]] = {
     "what-if": what_if,
     "history": history,
     "show": show,
+    "fence": fence,
 }
 
 

@@ -1,13 +1,21 @@
-"""Format the state of all services as a table or as JSON."""
+"""Format the state of all services as a table or as JSON.
+
+The verdicts come from the daemon's health model. A daemon of release 1.3.4 has none, so `health` and its
+helpers estimate them from the rows, which show only where services run.
+"""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 
 from libais import cmap
 from libais.amf_admin import Admin, Entity, HaState, Operational, Presence, Row
-from libais.errors import CsException
+from libais.errors import CsException, NotExistError
+
+from ..health import ClusterHealth, Health, NodeState
+from ..health import abbreviate as abbreviate
 
 FINE, DEGRADED, DOWN = 0, 1, 2
 """Exit statuses of `aisexec-amf status`."""
@@ -15,15 +23,14 @@ FINE, DEGRADED, DOWN = 0, 1, 2
 WORDS = ("healthy", "degraded", "a service is not running")
 VERBS: Mapping[int, str] = {Presence.INSTANTIATING: "starting", Presence.TERMINATING: "stopping"}
 
-NAMED_MAX = 3
-"""Maximum number of services or nodes named in the headline."""
-
 HEAD = ("SERVICE", "NODE", "ROLE", "SINCE", "NOTE")
 
 UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 ABSENT_NOTE = "not there"
 """The note that the daemon puts on a node that is lost or has not joined yet."""
+
+WARNING_KEYS = ("runtime.aisexec.amf_conf_warning", "runtime.aisexec.fence_policy_warning")
 
 FAILED_PRESENCE = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
@@ -35,6 +42,21 @@ def name_of_cluster() -> str:
             return str(keys.get("totem.cluster_name").plain)
     except CsException:
         return "cluster"
+
+
+def read_warnings() -> list[str]:
+    """Return the daemon's current warnings about configuration that differs between nodes."""
+    warnings = []
+    with suppress(CsException), cmap.Handle() as keys:
+        for key in WARNING_KEYS:
+            with suppress(NotExistError):
+                warnings.append(str(keys.get(key).plain))
+    return warnings
+
+
+def exit_status(model: ClusterHealth) -> int:
+    """Return FINE, DEGRADED or DOWN. An unknown service is DOWN: it is not active on any reachable node."""
+    return min(model.exit_status, DOWN) if model.services else FINE
 
 
 def health(rows: Sequence[Row]) -> int:
@@ -75,12 +97,6 @@ def health_summary(rows: Sequence[Row], state: int) -> str:
     )
 
 
-def abbreviate(names: Sequence[str]) -> str:
-    """Join the first NAMED_MAX names and count the rest, as in "a, b, c and 2 more"."""
-    more = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
-
-
 def _lacks_quorum(rows: Sequence[Row]) -> bool:
     return any(row.entity is Entity.CLUSTER and row.operational != Operational.ENABLED for row in rows)
 
@@ -112,33 +128,69 @@ def _has_failed(row: Row) -> bool:
     )
 
 
-def as_text(cluster: str, rows: Sequence[Row], now: float, state: int) -> str:
-    """Format the status table. `now` is a Unix time, and `state` is the result of health()."""
+def as_text(
+    cluster: str,
+    rows: Sequence[Row],
+    now: float,
+    state: int,
+    warnings: Sequence[str] = (),
+    model: ClusterHealth | None = None,
+) -> str:
+    """Format the status table. `now` is a Unix time. Without a `model`, `state` is the result of health()."""
     nodes = [row for row in rows if row.entity is Entity.NODE]
+    warned = [f"Warning: {warning}" for warning in warnings]
     if not nodes:
-        return f"{cluster}: no services are configured (amf.conf is missing or defines none)"
-    present = sum(row.operational == Operational.ENABLED for row in nodes)
-    quorate = any(row.entity is Entity.CLUSTER and row.operational == Operational.ENABLED for row in rows)
-    head = f"{cluster}: {'quorate' if quorate else 'no quorum'}, {present} of {len(nodes)} nodes"
-    notes = [
-        f"{row.label}: {row.note}" for row in rows if row.note and row.entity in (Entity.CLUSTER, Entity.NODE)
-    ]
-    table = [HEAD, *service_rows(rows, now)]
+        head = f"{cluster}: no services are configured (amf.conf is missing or defines none)"
+        return "\n".join([head, *warned])
+    if model is None:
+        quorate, summary = not _lacks_quorum(rows), health_summary(rows, state)
+        present = [row.operational == Operational.ENABLED for row in nodes]
+        noted = (row for row in rows if row.note and row.entity in (Entity.CLUSTER, Entity.NODE))
+        notes, advice = [f"{row.label}: {row.note}" for row in noted], []
+    else:
+        quorate, summary = model.quorate, model.summary
+        present = [node.is_member for node in model.nodes]
+        notes, advice = list(_node_notes(model)), list(_advice(model))
+    head = f"{cluster}: {'quorate' if quorate else 'no quorum'}, {sum(present)} of {len(present)} nodes"
+    table = [HEAD, *service_rows(rows, now, model)]
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
     lines = [
         "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip()
         for line in table
     ]
-    return "\n".join([f"{head:<54}  {health_summary(rows, state)}", *notes, *lines])
+    return "\n".join([f"{head:<54}  {summary}", *warned, *notes, *lines, *advice])
 
 
-def service_rows(rows: Sequence[Row], now: float) -> Iterator[tuple[str, str, str, str, str]]:
+def _node_notes(model: ClusterHealth) -> Iterator[str]:
+    for node in model.nodes:
+        if node.has_fault or node.state is not NodeState.ONLINE:
+            yield f"{node.name}: {node.state}. {node.reason}"
+
+
+def _advice(model: ClusterHealth) -> Iterator[str]:
+    """Yield the reason and the next step of each service that needs attention. Equal ones share an entry."""
+    grouped: dict[tuple[Health, str, str], list[str]] = {}
+    for one in sorted(model.services, key=lambda one: -one.state.severity):
+        if one.state.exit_status:
+            grouped.setdefault((one.state, one.reason, one.next_step), []).append(one.name)
+    for (state, reason, step), names in grouped.items():
+        yield from ("", f"{abbreviate(names)}: {state}. {reason}", *[f"  {step}"] * bool(step))
+
+
+def service_rows(
+    rows: Sequence[Row], now: float, model: ClusterHealth | None = None
+) -> Iterator[tuple[str, str, str, str, str]]:
     """Yield table rows matching HEAD, unhealthy services first. Only a service's first row has its name."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost = _lost(rows)
     services = (row for row in rows if row.entity is Entity.INSTANCE)
     states, places, waits = states_of(rows), _places(rows), awaited(rows)
-    for service in sorted(services, key=lambda row: -states[row.name]):
+    verdicts = {one.name: one.state for one in model.services} if model is not None else {}
+
+    def severity(service: Row) -> int:
+        return verdicts[service.label].severity if service.label in verdicts else states[service.name]
+
+    for service in sorted(services, key=severity, reverse=True):
         name = service.label
         for row in places[service.name]:
             since = ago(now - row.since / 1e9) if row.since else ""
@@ -148,7 +200,10 @@ def service_rows(rows: Sequence[Row], now: float) -> Iterator[tuple[str, str, st
         if name:
             admin = max([service.admin, *(row.admin for row in rows if row.entity is Entity.CLUSTER)])
             locked = Admin(admin).name.lower().replace("_", " ") if admin > Admin.UNLOCKED else ""
+            locked = service.note or locked  # the note says that amf.conf disables the service
             role = locked or ("unknown" if _lacks_quorum(rows) else "nowhere")
+            if verdicts.get(name) is Health.UNKNOWN or (verdicts.get(name) is Health.STOPPED and not locked):
+                role = locked = verdicts[name].value
             yield name, "", role, "", "" if locked else f"aisexec-amf why {name}"
 
 
@@ -206,8 +261,14 @@ def ago(seconds: float) -> str:
     return " ".join(part for part in parts if not (part.startswith("0 ") and len(parts) > 1))
 
 
-def as_json(cluster: str, rows: Sequence[Row], state: int) -> str:
-    """Format the status as JSON, with Unix times."""
+def as_json(
+    cluster: str,
+    rows: Sequence[Row],
+    state: int,
+    warnings: Sequence[str] = (),
+    model: ClusterHealth | None = None,
+) -> str:
+    """Format the status as JSON, with Unix times. The member `health` is null without a `model`."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost, places = _lost(rows), _places(rows)
     services = [
@@ -238,5 +299,16 @@ def as_json(cluster: str, rows: Sequence[Row], state: int) -> str:
         for row in rows
         if row.entity is Entity.NODE
     ]
+    nodes += [
+        {
+            "name": one.name,
+            "id": one.nodeid,
+            "works": one.is_member,
+            "note": "" if one.is_member else ABSENT_NOTE,
+        }
+        for one in (model.nodes if model is not None and labels else ())
+        if one.nodeid not in labels
+    ]
     word = ("fine", "degraded", "down")[state]
-    return json.dumps({"cluster": cluster, "state": word, "nodes": nodes, "services": services}, indent=2)
+    status = {"cluster": cluster, "state": word, "nodes": nodes, "services": services, "warnings": warnings}
+    return json.dumps({**status, "health": None if model is None else model.as_json()}, indent=2)

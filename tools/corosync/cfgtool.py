@@ -35,6 +35,7 @@ usage: corosync-cfgtool [-i LINK] [-b] -s | -n | -R | -L | -k NODEID | -a NODEID
 KILL_REASON = "Killed by corosync-cfgtool"
 NODEID_MAX = 2**32 - 1
 LINKS_MAX = 8
+SINGLE_LINK_TRANSPORTS = ("udp", "udpu", "iba", "rdma")
 SHUTDOWN_TRIES = 30
 LETTERS = "i:snbrRLk:a:hH"
 LONG: Mapping[str, str] = {
@@ -187,7 +188,7 @@ def node_ids(keys: cmap.Handle) -> list[int]:
 
 def link_transports(keys: cmap.Handle, transport: str) -> list[str]:
     """Return each link's knet_transport. The default is "udp" with knet, and "" with the other transports."""
-    usual = "" if transport in ("udp", "udpu") else "udp"
+    usual = "" if transport in SINGLE_LINK_TRANSPORTS else "udp"
     return [string(keys, f"totem.interface.{n}.knet_transport") or usual for n in range(LINKS_MAX)]
 
 
@@ -301,7 +302,7 @@ def show_nodes(handle: cfg.Handle, line: CommandLine) -> int:
         console.print_json(document)
         return EXIT_SUCCESS
     print(f"Local node ID {cluster.local}, transport {cluster.transport}")
-    knet = cluster.transport not in ("udp", "udpu")
+    knet = cluster.transport not in SINGLE_LINK_TRANSPORTS
     for node in reached:
         print(node_line(node, knet))
         for link in node.links:
@@ -333,11 +334,16 @@ def link_line(link: cfg.LinkStatus, transport: str, knet: bool) -> str:
 # Administrative actions.
 
 
-def outcome(line: CommandLine, error: CsException | None = None, found: Sequence[str] = ()) -> None:
+def outcome(
+    line: CommandLine,
+    error: CsException | None = None,
+    found: Sequence[str] = (),
+    warnings: Sequence[str] = (),
+) -> None:
     """Print the result of an action if --json was given."""
     if line.json:
         name = None if error is None else strerror(error.code)
-        reported = {"reasons": list(found)} if found else {}
+        reported = {key: list(lines) for key, lines in (("reasons", found), ("warnings", warnings)) if lines}
         console.print_json({"done": error is None and not found, "error": name, **reported})
 
 
@@ -365,8 +371,10 @@ def reload_config(line: CommandLine) -> int:
             text = f"Could not reload configuration. Error {strerror(error.code)}"
             raise Failure("\n".join([text, *found]), int(error.code)) from None
     print_text(line, "Done")
-    unapplied = _unapplied()
-    outcome(line, found=unapplied)
+    unapplied, warnings = _unapplied(), _lines_of("runtime.aisexec.reload_warnings")
+    for warning in () if line.json else warnings:
+        print("".join(one if one.isprintable() else "?" for one in warning), file=sys.stderr)
+    outcome(line, found=unapplied, warnings=warnings)
     if unapplied:
         print_text(line, f"ERROR from reload: {unapplied[0]} - see syslog for more information")
         raise Failure("corosync.conf might not match the running system", EXIT_FAILURE)
@@ -375,12 +383,17 @@ def reload_config(line: CommandLine) -> int:
 
 def _unapplied() -> list[str]:
     """Return the daemon's message about a valid change that it could not apply, if there is one."""
+    lines = _lines_of("config.reload_error_message")
+    return [" ".join(lines)] if lines else []
+
+
+def _lines_of(key: str) -> list[str]:
+    """Return the lines of a text in cmap, or none if it cannot be read."""
     try:
         with cmap.Handle() as keys:
-            text = string(keys, "config.reload_error_message")
+            return (string(keys, key) or "").splitlines()
     except CsException:
         return []
-    return [text] if text else []
 
 
 def reopen_logs(line: CommandLine) -> int:

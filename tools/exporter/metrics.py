@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import Enum
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -17,13 +18,23 @@ from prometheus_client.core import (
 from libais.amf_admin import Entity
 from libais.votequorum import InfoFlag
 
-from ..amf.status import awaited, states_of
+from ..amf.status import awaited
+from ..health import Health
 from ..top.state import Reading
 from .statistics import PREFIX, STATISTICS, Statistic
 
 PROGRAMS_MAX: Final = 50
 """Maximum number of program names used as label values. Further programs are counted as OTHERS."""
 OTHERS: Final = "(others)"
+
+NUMBERS: Final = {
+    Health.HEALTHY: 0,
+    Health.STOPPED: 0,
+    Health.DEGRADED: 1,
+    Health.FAILED: 2,
+    Health.UNKNOWN: 2,
+}
+"""The values of aisexec_service_state."""
 
 BUCKET_BOUNDS: Final = tuple(2**bits for bits in range(23))
 """Bucket bounds of all histograms. They are fixed so that every scrape has the same buckets."""
@@ -74,11 +85,25 @@ def _programs(reading: Reading) -> Iterator[tuple[tuple[str, str], int, int]]:
     return ((place, connections[place], waiting[place]) for place in sorted(connections))
 
 
-def _services(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
-    """Yield each service's health: 0 (FINE), 1 (DEGRADED) or 2 (DOWN)."""
-    rows = reading.waiting.services
-    states = states_of(rows)
-    return (((plain(row.label),), states[row.name]) for row in rows if row.entity is Entity.INSTANCE)
+def _one_of(labels: tuple[str, ...], state: Enum) -> Iterator[tuple[tuple[str, ...], float]]:
+    """Yield a sample for each possible state: 1 for `state` and 0 for the others, so no series disappears."""
+    return (((*labels, each.value), each is state) for each in type(state))
+
+
+def _service_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    for service in reading.health.services:
+        yield from _one_of((plain(service.name),), service.state)
+
+
+def _node_states(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    for node in reading.health.nodes:
+        yield from _one_of((str(node.nodeid), plain(node.name)), node.state)
+
+
+def _roles(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
+    for service in reading.health.services:
+        for role, nodes in (("active", service.active), ("standby", service.standby)):
+            yield from (((plain(service.name), plain(node), role), 1) for node in dict.fromkeys(nodes))
 
 
 def _parts(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
@@ -154,10 +179,40 @@ FACTS: Final = (
         lambda reading: ((place, waiting) for place, _, waiting in _programs(reading)),
     ),
     Fact(
+        "cluster_health",
+        ("state",),
+        "1 for the cluster's state as seen from this node: healthy, degraded, failed, stopped or unknown",
+        lambda reading: _one_of((), reading.health.state),
+    ),
+    Fact(
+        "durable_health",
+        ("state",),
+        "1 for the state of durable state on this node: healthy, degraded, failed, stopped or unknown",
+        lambda reading: _one_of((), reading.health.durable.state),
+    ),
+    Fact(
+        "node_state",
+        ("node", "name", "state"),
+        "1 for the node's state: online, standby, maintenance, lost, off or unknown",
+        _node_states,
+    ),
+    Fact(
+        "service_health",
+        ("service", "state"),
+        "1 for the service's state: healthy, degraded, failed, stopped or unknown",
+        _service_states,
+    ),
+    Fact(
         "service_state",
         ("service",),
-        "Health of a service in amf.conf: 0 healthy, 1 degraded, 2 not active on any reachable node",
-        _services,
+        "The service's state as a number: 0 healthy or stopped on purpose, 1 degraded, 2 failed or unknown",
+        lambda reading: (((plain(each.name),), NUMBERS[each.state]) for each in reading.health.services),
+    ),
+    Fact(
+        "service_role",
+        ("service", "name", "role"),
+        "Always 1; the service is active or standby on the node with this name",
+        _roles,
     ),
     Fact(
         "service_waits_seconds",

@@ -12,8 +12,8 @@ from typing import Final
 from .server import Answer, Request
 from .watcher import Watcher
 
-KEEP_ALIVE: Final = 5.0
-"""Seconds between keep-alive messages, which detect browsers that have disconnected."""
+KEEP_ALIVE: Final = 2.0
+"""Longest time in seconds between two messages. The page takes a longer silence for a lost connection."""
 
 
 class Page:
@@ -35,10 +35,9 @@ class Page:
         return Answer(self._html, "text/html; charset=utf-8", headers=self._headers)
 
     def live(self, request: Request) -> Answer:
-        """Answer /live with the server-sent events `picture` and `events`, sent when they change."""
+        """Answer /live with the server-sent events of `Watcher.changes`."""
         return Answer(self._events(), "text/event-stream")
 
     def _events(self) -> Iterator[bytes]:
         for changes in self._watcher.changes(KEEP_ALIVE):
-            lines = [f"event: {name}\ndata: {text}\n\n" for name, text in changes.items()]
-            yield "".join(lines or [":\n\n"]).encode()
+            yield "".join(f"event: {name}\ndata: {text}\n\n" for name, text in changes.items()).encode()

@@ -8,29 +8,63 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from ..health import NodeHealth, ServiceHealth
 from ..top import text as top_text
 from ..top.kinds import Kind
 from ..top.state import Reading
+from ..top.text import printable
 from ..top.timeline import CRITICAL, Event, Timeline, collapse_repeats, trim_events
 
 EVENTS_MAX: Final = 300
 """Maximum number of events in the page's timeline."""
 
 
-def of_cluster(timeline: Timeline) -> str:
-    """Return the current cluster status as JSON."""
-    state = top_text.state(timeline)
-    picture: dict[str, object] = {"level": state.level, "state": state.text}
-    reading = timeline.now
-    if reading is not None:
-        _, *facts = top_text.facts(timeline, reading)
-        picture |= {
+def of_health(reading: Reading) -> str:
+    """Return the cluster's health as JSON. It is sent apart from the statistics, which change more often."""
+    health = reading.health
+    return json.dumps(
+        {
+            "name": printable(health.name),
+            "state": health.state.value,
+            "summary": printable(health.summary),
+            "notes": top_text.notes(reading),
+            "counts": top_text.counts(health),
+            "services": [_entry(each, _place(each)) for each in top_text.worst_first(health)],
+            "nodes": [_entry(each, "this node" if each.name == health.here else "") for each in health.nodes],
+        }
+    )
+
+
+def _entry(entry: ServiceHealth | NodeHealth, place: str) -> dict[str, object]:
+    return {
+        "name": printable(entry.name),
+        "state": entry.state.value,
+        "place": printable(place),
+        "reason": printable(entry.reason),
+        "next_step": printable(entry.next_step),
+        "may_lose_data": entry.may_lose_data,
+        "since": entry.since,
+    }
+
+
+def _place(service: ServiceHealth) -> str:
+    roles = (("active", service.active), ("standby", service.standby))
+    return " · ".join(f"{role} on {', '.join(nodes)}" for role, nodes in roles if nodes)
+
+
+def of_cluster(timeline: Timeline, reading: Reading) -> str:
+    """Return the membership, the links, the clients and the token statistics as JSON."""
+    facts = top_text.traffic_facts(reading, timeline.rates())
+    return json.dumps(
+        {
+            "time": reading.clock,
             "headline": top_text.headline(reading),
+            "quorum": f"Quorum: {top_text.quorum_fact(reading).text}".replace("  ", " · "),
             "facts": [{"label": fact.label, "text": fact.text, "grave": fact.critical} for fact in facts],
             "ring": _ring(reading),
             "tables": [_table(table) for table in _tables(timeline, reading)],
         }
-    return json.dumps(picture)
+    )
 
 
 def _ring(reading: Reading) -> dict[str, object]:
@@ -38,7 +72,7 @@ def _ring(reading: Reading) -> dict[str, object]:
         "nodes": [
             {
                 "id": node.nodeid,
-                "name": top_text.printable(node.label),
+                "name": printable(node.label),
                 "state": node.status,
                 "local": node.local,
             }
@@ -53,7 +87,7 @@ def _ring(reading: Reading) -> dict[str, object]:
 
 def _tables(timeline: Timeline, reading: Reading) -> Iterable[top_text.Table]:
     yield from top_text.more_tables(reading)
-    yield top_text.Table("nodes", top_text.NODE_COLUMNS, top_text.node_rows(timeline))
+    yield top_text.Table("membership", top_text.NODE_COLUMNS, top_text.node_rows(timeline))
     yield top_text.Table("links", top_text.LINK_COLUMNS, top_text.link_rows(timeline))
     yield top_text.Table("programs", top_text.CLIENT_COLUMNS, top_text.client_rows(timeline, PROGRAMS_MAX))
 
@@ -78,7 +112,7 @@ def of_events(events: Iterable[Event]) -> str:
                 for kind in Kind
             },
             "events": [
-                {"time": each.clock, "kind": each.kind.name, "text": top_text.printable(each.text)}
+                {"time": each.clock, "kind": each.kind.name, "text": printable(each.text)}
                 for each in reversed(latest)
             ],
         }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import threading
 import time
 from collections.abc import Iterator
@@ -26,6 +27,9 @@ INTERVAL: Final = 1.0
 SILENCE_MAX: Final = 10.0
 """Seconds without a reading after which the daemon is reported as down, because it hangs or is paused."""
 
+STALE_AFTER: Final = 5.0
+"""Seconds without a reading after which the page says that it is stale."""
+
 
 class Watcher:
     """Polls the daemon, records events, and serves as the Prometheus collector."""
@@ -38,6 +42,8 @@ class Watcher:
         self._figures: Figures = {}
         self._reader: FiguresReader | None = None
         self._read_at = time.monotonic()
+        self._failure = "waiting for the daemon's first response"
+        """Why there is no reading. Empty if there is one."""
         self._changed = threading.Condition()
         self._shown: dict[str, str] = {}
         """The latest data for browsers, keyed by the name of the server-sent event."""
@@ -51,14 +57,20 @@ class Watcher:
         return self._reader
 
     def _take(self, timeline: Timeline) -> None:
-        self._figures = self._reader.figures if self._reader else {}
-        self._reading = timeline.now
-        self._read_at = time.monotonic()
         pending = self._record(timeline)
         since = time.time() - DAY
         events = [each for each in [*self._history.latest, *pending] if each.clock >= since]
+        shown = {"events": page_data.of_events(events)}
+        if timeline.now is not None:
+            shown["picture"] = page_data.of_cluster(timeline, timeline.now)
+            shown["health"] = page_data.of_health(timeline.now)
         with self._changed:
-            self._shown = {"picture": page_data.of_cluster(timeline), "events": page_data.of_events(events)}
+            self._figures = self._reader.figures if self._reader else {}
+            self._reading = timeline.now
+            self._read_at = time.monotonic()
+            self._failure = timeline.failure
+            # Without a reading, the last known state stays, and the page marks it as stale.
+            self._shown = self._shown | shown
             self._changed.notify_all()
 
     def _record(self, timeline: Timeline) -> list[Event]:
@@ -76,13 +88,19 @@ class Watcher:
         return pending
 
     def changes(self, timeout: float) -> Iterator[dict[str, str]]:
-        """Yield all page data first, then each change. Yield {} after `timeout` seconds without a change."""
+        """Yield all page data first, then what has changed, at least every `timeout` seconds.
+
+        The last item of each batch is `stale`: why the data is out of date, or "" if it is current.
+        """
         seen: dict[str, str] = {}
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._shown != seen, timeout)  # noqa: B023
-                shown = self._shown
-            yield {name: text for name, text in shown.items() if seen.get(name) != text}
+                self._changed.wait_for(lambda: self._shown is not seen, timeout)  # noqa: B023
+                shown, stale = self._shown, self._failure
+                if not stale and time.monotonic() - self._read_at > STALE_AFTER:
+                    stale = "the daemon is not responding"
+            changed = {name: text for name, text in shown.items() if seen.get(name) != text}
+            yield changed | {"stale": json.dumps(stale)}
             seen = shown
 
     def collect(self) -> Iterator[Metric]:

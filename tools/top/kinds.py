@@ -51,7 +51,7 @@ class Kind(Enum):
     STATE_WAITS = (
         "durable state is waiting for NODE",
         "That node may have newer durable state. Clients cannot use durable state until it rejoins.",
-        "Start that node. If it is permanently lost, run `aisexec-state go-on`.",
+        "Start that node. If it is permanently lost, run `aisctl state go-on`.",
     )
     STATE_GOES_ON = ("durable state is available again", "Clients can use durable state again.", "")
     DEVICE_SILENT = (
@@ -80,7 +80,7 @@ class Kind(Enum):
     SERVICE = (
         "SERVICE on NODE: ...",
         "AMF has started, stopped or moved a service.",
-        "Run `aisexec-amf why SERVICE` to see why.",
+        "Run `aisctl service why SERVICE` to see why.",
     )
 
     def __init__(self, template: str, meaning: str, advice: str) -> None:

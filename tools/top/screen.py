@@ -14,11 +14,17 @@ from rich.table import Table
 from rich.text import Text
 
 from . import text as top_text
+from .state import Reading
 from .timeline import Timeline, collapse_repeats
 
 FIXED_LINES = 15
 """Screen lines taken by frames, headings and the summary, which are always shown."""
-STATE_STYLES = {"joined": "green", "left": "bold red", "never seen": "yellow"}
+SERVICE_LINES_MIN = 9
+"""Lines for services and their advice on a small screen, which cuts off the statistics instead."""
+STATE_STYLES = {
+    "healthy": "green", "online": "green", "degraded": "yellow", "unknown": "bold yellow",
+    "failed": "bold red", "lost": "bold red",
+}  # fmt: skip
 LINK_STYLES = {"up": "green", "down": "bold red"}
 
 
@@ -43,11 +49,13 @@ class Screen:
 
 
 def picture(timeline: Timeline, height: int) -> RenderableType:
-    """Lay out as much as fits in `height` lines. Nodes get space first, then links, events and clients."""
+    """Lay out as much as fits in `height` lines. Services get space first, then nodes and the rest."""
     reading = timeline.now
     if reading is None:
         return Panel(_events(timeline, height - 2), title="daemon not running", border_style="red")
     room = max(height - FIXED_LINES, 6)
+    services, used = _services(reading, max(SERVICE_LINES_MIN, room // 2))
+    room = max(room - used, 6)
     nodes = top_text.node_rows(timeline)
     shown_nodes = nodes[: max(3, room - 6)]
     room = max(room - len(shown_nodes), 6)
@@ -62,15 +70,38 @@ def picture(timeline: Timeline, height: int) -> RenderableType:
         more.append(_plain(part.title, part.columns, shown))
     events = min(len(timeline.events), max(3, room // 2))
     clients = top_text.client_rows(timeline, max(room - events, 1))
-    facts = top_text.facts(timeline, reading)
     return Group(
-        Panel(_facts(facts), title=Text(top_text.headline(reading)), title_align="left"),
+        Panel(_facts(top_text.facts(reading)), title=Text(top_text.headline(reading)), title_align="left"),
+        *services,
         _nodes(shown_nodes, len(nodes)),
         *([_links(shown_links, len(links))] if links else []),
         *more,
         _clients(clients, reading.connections),
         Panel(_events(timeline, events), title="events", title_align="left"),
+        _facts(top_text.traffic_facts(reading, timeline.rates())),
     )
+
+
+def _services(reading: Reading, room: int) -> tuple[list[RenderableType], int]:
+    """Return the services that fit in `room` lines with their advice, and the number of lines used."""
+    if not reading.health.services:
+        return [], 0
+    table = _table(top_text.SERVICE_COLUMNS, f"services: {top_text.counts(reading.health)}")
+    advice: list[str] = []
+    services = top_text.worst_first(reading.health)
+    for service, row in zip(services, top_text.service_rows(reading), strict=True):
+        lines = top_text.advice(service)
+        if table.row_count + len(advice) + 1 + len(lines) > room and table.row_count:
+            break
+        table.add_row(*_cells(row, 1))
+        advice += lines
+    return [table, *map(Text, advice)], 2 + table.row_count + len(advice)
+
+
+def _cells(row: Sequence[str], state: int) -> list[Text]:
+    """Return a row's cells, with a colour for the state in column `state`."""
+    style = STATE_STYLES.get(row[state], "")
+    return [Text(cell, style=style if index == state else "") for index, cell in enumerate(row)]
 
 
 def _facts(facts: Sequence[top_text.Fact]) -> RenderableType:
@@ -84,9 +115,9 @@ def _facts(facts: Sequence[top_text.Fact]) -> RenderableType:
 
 def _nodes(rows: Sequence[Sequence[str]], total: int) -> RenderableType:
     table = _table(top_text.NODE_COLUMNS, f"{total} nodes" if total > len(rows) else None)
+    table.columns[-1].ratio = 1  # on a narrow screen, shorten the reason and not the state
     for row in rows:
-        style = STATE_STYLES.get(row[2], "")
-        table.add_row(*(Text(cell, style=style if index in (2, 6) else "") for index, cell in enumerate(row)))
+        table.add_row(*_cells(row, 2))
     return table
 
 

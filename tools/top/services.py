@@ -1,4 +1,4 @@
-"""Read the AMF services, contended locks and non-empty queues that aisexec-top shows."""
+"""Read the health, AMF services, contended locks and non-empty queues that aisexec-top shows."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Final, NamedTuple, TypeVar
 
 from libais import amf_admin, lck, msg
 from libais.errors import AccessError, LibraryError, NotSupportedError, TryAgainError
+
+from ..health import ClusterHealth, read_health
 
 EXAMINED_MAX: Final = 10_000
 """Maximum number of locks, and of queues, examined in one reading."""
@@ -57,6 +59,11 @@ class Services:
             )
         except TryAgainError:
             return NOTHING
+
+    def health(self) -> ClusterHealth:
+        """Return the health model's result. Raise HealthUnavailable."""
+        # Without a lasting connection, read_health makes its own and says why that fails.
+        return read_health(self._open(amf_admin.Handle))
 
     def _open(self, kind: type[H]) -> H | None:
         if kind not in self._handles:

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Generic, TypeVar
 
+from aisexec_ipc.health import durable_health
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
 from libais import cmap, quorum, votequorum
+from libais.amf_admin import Entity
 from libais.errors import CsException, LibraryError, NotExistError, NotSupportedError
 
 from ..corosync.connections import Connections
+from ..health import ClusterHealth, DurableHealth, Health, HealthUnavailable
+from . import fallback
 from .services import NOTHING, Services, ServiceSnapshot
 
 T = TypeVar("T")
 
+VERSION_KEY: Final = "runtime.aisexec.version"
 NO_RING: Final = quorum.RingId(0, 0)
 CLIENTS_MAX: Final = 1000
 """Maximum number of client connections examined in one reading. Further ones are only counted."""
@@ -26,10 +32,14 @@ READING_SHARE: Final = 0.1
 """Largest share of time spent on one kind of read. Slow reads are repeated less often to limit the load."""
 NODES_PERIOD: Final = 5.0
 """Seconds between reads of the node list while the membership is unchanged."""
+HEALTH_AGE_MAX: Final = 4.0
+"""Seconds after which the health is read again, even if that exceeds READING_SHARE."""
+NO_HEALTH: Final = ClusterHealth("", "", quorate=False)
+"""The health of a reading that has none. Its state is UNKNOWN."""
 STEP: Final = 0.1
 """Seconds that one reading may spend on a long list. The next reading continues where it stopped."""
 SERVICES: Final = {
-    "0": "cmap", "1": "cfg", "2": "cpg", "3": "quorum", "5": "votequorum",
+    "0": "cmap", "1": "cfg", "2": "cpg", "3": "quorum", "5": "votequorum", "12": "files",
     "17": "evs", "18": "clm", "19": "ckpt", "20": "evt", "21": "lck", "22": "msg", "23": "amf",
 }  # fmt: skip
 """Service names by the service id that appears in the stats.ipcs keys."""
@@ -134,8 +144,7 @@ class Reading:
     waiting: ServiceSnapshot = NOTHING
     awaited: str = ""
     """The nodes that may have newer durable state, in the format of AWAITED_KEY."""
-    disk_error: str = ""
-    """The error that prevents this node from writing durable state, if any."""
+    health: ClusterHealth = NO_HEALTH
 
     @property
     def members(self) -> tuple[Node, ...]:
@@ -150,10 +159,11 @@ class Reading:
 class Paced(Generic[T]):
     """A cached value, refreshed only as often as READING_SHARE allows, unless it is known to have changed."""
 
-    def __init__(self, read: Callable[[], T], period: float = 0.0) -> None:
-        """`period` is the minimum number of seconds between two reads."""
+    def __init__(self, read: Callable[[], T], period: float = 0.0, longest: float = math.inf) -> None:
+        """`period` and `longest` are the minimum and the maximum number of seconds between two reads."""
         self._read = read
         self._period = period
+        self._longest = longest
         self._value: T | None = None
         self._due = 0.0
         self.moment = 0.0
@@ -165,7 +175,7 @@ class Paced(Generic[T]):
         if self._value is None or changed or now >= self._due:
             self._value = self._read()
             self.moment = time.monotonic()
-            self._due = now + max(self._period, (self.moment - now) / READING_SHARE)
+            self._due = now + min(self._longest, max(self._period, (self.moment - now) / READING_SHARE))
         return self._value
 
 
@@ -229,8 +239,9 @@ class Reader(Connections):
         self._links = Paced(self._read_links)
         self._clients = Stepped(self._each_client)
         self._stack.callback(self._clients.stop)
-        services = Services(self._stack, lambda key: _number(self.statistics, key))
-        self._waiting = Paced(services.read)
+        self._services = Services(self._stack, lambda key: _number(self.statistics, key))
+        self._waiting = Paced(self._services.read)
+        self._health = Paced(self._read_health, longest=HEALTH_AGE_MAX)
 
     def _open_votequorum(self, stack: ExitStack) -> votequorum.Handle | None:
         if self.quorum.quorum_type == quorum.QuorumType.FREE:
@@ -253,6 +264,7 @@ class Reader(Connections):
         for _ in self.changes(0):
             pass
         nodes = self._nodes.get(changed=self._changed)
+        health = self._health.get(changed=self._changed)
         self._changed = False
         clients = self._clients.get()
         return Reading(
@@ -273,10 +285,38 @@ class Reader(Connections):
             closed_connections=_number(self.statistics, "stats.ipcs.global.closed"),
             send_queue_free=_number(self.statistics, "stats.pg.msg_queue_avail"),
             change=str(value_of(self.map, "runtime.aisexec.membership_change", "")),
-            version=str(value_of(self.map, "runtime.aisexec.version", "")),
+            version=str(value_of(self.map, VERSION_KEY, "")),
             waiting=self._waiting.get(),
             awaited=str(value_of(self.map, AWAITED_KEY, "")),
-            disk_error=str(value_of(self.map, DISK_KEY, "")),
+            health=health,
+        )
+
+    def _read_health(self) -> ClusterHealth:
+        if not value_of(self.map, VERSION_KEY, ""):
+            return replace(self._membership(fallback.COROSYNC), durable=DurableHealth(Health.STOPPED))
+        try:
+            return self._services.health()
+        except HealthUnavailable as error:
+            health = self._membership(f"No health report: {error}.")
+        if not _number(self.statistics, "stats.amf.services"):
+            return health
+        names = (row.label for row in self._waiting.get().services if row.entity is Entity.INSTANCE)
+        return replace(health, services=fallback.unknown_services(names))
+
+    def _membership(self, warning: str) -> ClusterHealth:
+        """Return the health that follows from membership, quorum and cmap, with a warning that says why."""
+        nodes, quorate = self._nodes.get(), self._quorate
+        awaited, disk_error = (str(value_of(self.map, key, "")) for key in (AWAITED_KEY, DISK_KEY))
+        return ClusterHealth(
+            str(value_of(self.map, "totem.cluster_name", "cluster")),
+            next((node.label for node in nodes if node.local), ""),
+            quorate,
+            tuple(
+                fallback.node_by_membership(node.label, node.nodeid, node.status, quorate=quorate)
+                for node in nodes
+            ),
+            durable=durable_health(awaited, disk_error, quorate=quorate),
+            warnings=(warning,),
         )
 
     def _votes(self, nodeid: int) -> votequorum.Info | None:

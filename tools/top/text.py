@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from aisexec_ipc import state_keys
 from libais.votequorum import InfoFlag
 
-from ..amf.status import DEGRADED, DOWN, HEAD, abbreviate, ago, health, health_summary, services_in_state
+from ..amf.status import ago
 from ..amf.status import service_rows as amf_rows
+from ..health import ClusterHealth, DurableHealth, Health, NodeHealth, ServiceHealth, abbreviate
 from ..tables import shown
 from .state import Link, Node, Reading
 from .timeline import Event, Rates, Timeline, collapse_repeats
 
-NODE_COLUMNS = ("id", "node", "state", "votes", "joins", "addresses", "reason for leaving")
+NODE_COLUMNS = ("id", "node", "state", "ring", "votes", "joins", "addresses", "reason for leaving")
 LINK_COLUMNS = ("link", "to", "address", "link state", "latency ms", "pings lost", "went down", "mtu")
 CLIENT_COLUMNS = ("program", "pid", "service", "requests/s", "requests", "events", "waiting", "refused")
-SERVICE_COLUMNS = tuple(word.lower() for word in HEAD)
+SERVICE_COLUMNS = ("service", "state", "active", "standby", "since")
 LOCK_COLUMNS = ("lock", "mode", "on", "pid", "state", "since")
 QUEUE_COLUMNS = ("queue", "read on", "pid", "messages", "oldest")
 NUMERIC = frozenset(
@@ -28,6 +29,17 @@ NUMERIC = frozenset(
 
 JSON_LOCK_STATES: Final = {"waiting": "waits", "orphan": "left it behind", "held": "has it"}
 """The values that --json gives for the lock states. Scripts match them, so they must not change."""
+JSON_ROLE_KEYS: Final = ("service", "node", "role", "since", "note")
+"""The keys of each item of `services` in --json."""
+
+LEVELS: Final = {
+    Health.FAILED: "bad",
+    Health.UNKNOWN: "bad",
+    Health.DEGRADED: "warning",
+    Health.HEALTHY: "good",
+    Health.STOPPED: "good",
+}
+"""The value of `state.level` in --json for each state."""
 
 
 class Fact(NamedTuple):
@@ -55,6 +67,8 @@ class Table(NamedTuple):
 
 def printable(text: str) -> str:
     """Replace control characters with "?", because names chosen by clients could contain terminal escapes."""
+    if text.isprintable():
+        return text
     return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
@@ -68,42 +82,39 @@ def headline(reading: Reading) -> str:
     )
 
 
-def state(timeline: Timeline) -> State:
-    """Return the cluster's overall health as seen from this node."""
-    reading = timeline.now
-    if reading is None:
-        return State("bad", "the daemon is not running on this node")
-    critical, warnings = list(_critical_problems(reading)), list(_warnings(reading))
-    if not critical and not warnings:
-        return State("good", "healthy")
-    return State("bad" if critical else "warning", printable("; ".join([*critical, *warnings])))
+def state(reading: Reading) -> State:
+    """Return the health model's verdict with the level that --json gives for it."""
+    return State(LEVELS[reading.health.state], printable(reading.health.summary))
 
 
-def _critical_problems(reading: Reading) -> Iterator[str]:
-    if not reading.quorate:
-        yield "no quorum, activity is blocked"
-    if reading.awaited:
-        yield f"durable state is waiting for {state_keys.format_nodes(reading.awaited)}"
-    if health(reading.waiting.services) == DOWN:
-        yield health_summary(reading.waiting.services, DOWN)
-
-
-def _warnings(reading: Reading) -> Iterator[str]:
-    if reading.disk_error:
-        yield f"cannot write durable state to disk: {reading.disk_error}"
-    missing = [node.label for node in reading.nodes if node.status != "joined"]
-    if missing:
-        yield f"missing: {abbreviate(missing)}"
-    there = {node.nodeid for node in reading.members}
-    down = [
-        f"{link.number} to {reading.label(link.nodeid)}"
-        for link in reading.links
-        if not link.connected and link.nodeid in there
-    ]
+def notes(reading: Reading) -> list[str]:
+    """Return what belongs to no service or node: durable state, the daemon's warnings and failed links."""
+    durable = reading.health.durable
+    found = []
+    if durable.state not in (Health.HEALTHY, Health.STOPPED):
+        found.append(" ".join(filter(None, (durable.reason, _step(durable)))))
+    members = {node.nodeid for node in reading.members}
+    down = [link for link in reading.links if not link.connected and link.nodeid in members]
     if down:
-        yield f"link down: {abbreviate(down)}"
-    if health(reading.waiting.services) == DEGRADED and services_in_state(reading.waiting.services, DEGRADED):
-        yield health_summary(reading.waiting.services, DEGRADED)
+        names = [f"{link.number} to {reading.label(link.nodeid)}" for link in down]
+        found.append(f"Link down: {abbreviate(names)}")
+    return [printable(note) for note in (*found, *reading.health.warnings)]
+
+
+def _step(entry: ServiceHealth | NodeHealth | DurableHealth) -> str:
+    risk = " (this can lose data)" if entry.may_lose_data else ""
+    return f"Next step{risk}: {entry.next_step}" if entry.next_step else ""
+
+
+def worst_first(health: ClusterHealth) -> list[ServiceHealth]:
+    """Return the services, those that need attention first, and otherwise in the model's order."""
+    return sorted(health.services, key=lambda service: -service.state.severity)
+
+
+def counts(health: ClusterHealth) -> str:
+    """Return the number of services in each state, such as "1 failed, 20 healthy"."""
+    found = Counter(service.state for service in worst_first(health))
+    return ", ".join(f"{number} {state}" for state, number in found.items()) or "none in amf.conf"
 
 
 def quorum_fact(reading: Reading) -> Fact:
@@ -146,11 +157,11 @@ def traffic_facts(reading: Reading, rates: Rates | None) -> list[Fact]:
     return facts
 
 
-def facts(timeline: Timeline, reading: Reading) -> list[Fact]:
-    """Return all summary lines, starting with the cluster's health."""
-    level, text = state(timeline)
-    traffic = traffic_facts(reading, timeline.rates())
-    return [Fact("state", text, level == "bad"), quorum_fact(reading), *traffic]
+def facts(reading: Reading) -> list[Fact]:
+    """Return the summary lines: the cluster's health, its warnings and quorum."""
+    level, text = state(reading)
+    warnings = [Fact("warning", note, True) for note in notes(reading)]
+    return [Fact("state", text, level == "bad"), *warnings, quorum_fact(reading)]
 
 
 def event_line(event: Event) -> str:
@@ -161,10 +172,13 @@ def event_line(event: Event) -> str:
 
 def node_rows(timeline: Timeline) -> list[tuple[str, ...]]:
     """Return a row matching NODE_COLUMNS for each node."""
-    return [_node_row(node, timeline) for node in timeline.now.nodes] if timeline.now else []
+    if timeline.now is None:
+        return []
+    states = {node.nodeid: node.state.value for node in timeline.now.health.nodes}
+    return [_node_row(node, states.get(node.nodeid, ""), timeline) for node in timeline.now.nodes]
 
 
-def _node_row(node: Node, timeline: Timeline) -> tuple[str, ...]:
+def _node_row(node: Node, state: str, timeline: Timeline) -> tuple[str, ...]:
     departure = timeline.departures.get(node.nodeid)
     why = ""
     if departure is not None:
@@ -173,7 +187,7 @@ def _node_row(node: Node, timeline: Timeline) -> tuple[str, ...]:
         why = "unknown (left before monitoring started)"
     name = printable(f"{node.label} (local)" if node.local else node.label)
     votes = "" if node.votes is None else str(node.votes)
-    return (str(node.nodeid), name, node.status, votes, str(node.joins), " ".join(node.addresses), why)
+    return (str(node.nodeid), name, state, node.status, votes, str(node.joins), " ".join(node.addresses), why)
 
 
 def link_rows(timeline: Timeline) -> list[tuple[str, ...]]:
@@ -216,9 +230,26 @@ def client_rows(timeline: Timeline, most: int | None = None) -> list[tuple[str, 
 
 
 def service_rows(reading: Reading) -> list[tuple[str, ...]]:
-    """Return the rows of aisexec-amf's status table, matching SERVICE_COLUMNS."""
-    rows = amf_rows(reading.waiting.services, reading.clock)
+    """Return a row matching SERVICE_COLUMNS for each service, those that need attention first."""
+    rows = (
+        (
+            service.name,
+            service.state.value,
+            " ".join(service.active),
+            " ".join(service.standby),
+            ago(reading.clock - service.since) if service.since else "",
+        )
+        for service in worst_first(reading.health)
+    )
     return [tuple(map(printable, row)) for row in rows]
+
+
+def advice(entry: ServiceHealth | NodeHealth) -> list[str]:
+    """Return the lines with the reason for a service's or a node's state, and the next step."""
+    lines = [f"{entry.name}: {entry.reason}"] if entry.reason else []
+    if entry.next_step:
+        lines.append(f"  {_step(entry)}")
+    return [printable(line) for line in lines]
 
 
 def lock_rows(reading: Reading) -> list[tuple[str, ...]]:
@@ -251,9 +282,8 @@ def queue_rows(reading: Reading) -> list[tuple[str, ...]]:
 
 
 def more_tables(reading: Reading) -> list[Table]:
-    """Return the non-empty tables of services, locks and queues. A title's first word is its JSON key."""
+    """Return the non-empty tables of locks and queues. A title's first word is its JSON key."""
     tables = [
-        Table("services", SERVICE_COLUMNS, service_rows(reading)),
         Table("locks with waiters", LOCK_COLUMNS, lock_rows(reading)),
         Table("messages waiting in queues", QUEUE_COLUMNS, queue_rows(reading)),
     ]
@@ -265,8 +295,12 @@ def plain(timeline: Timeline) -> str:
     reading = timeline.now
     if reading is None:
         return "".join(f"{event_line(event)}\n" for event in collapse_repeats(timeline.events, time.time()))
-    lines = [headline(reading), *(f"{fact.label + ':':12} {fact.text}" for fact in facts(timeline, reading))]
+    lines = [headline(reading), *map(_fact_line, facts(reading))]
+    if reading.health.services:
+        lines += ["", f"services: {counts(reading.health)}", *_table(SERVICE_COLUMNS, service_rows(reading))]
+        lines += [line for service in worst_first(reading.health) for line in advice(service)]
     lines += ["", *_table(NODE_COLUMNS, node_rows(timeline))]
+    lines += [line for node in reading.health.nodes for line in advice(node)]
     if reading.links:
         lines += ["", *_table(LINK_COLUMNS, link_rows(timeline))]
     for table in more_tables(reading):
@@ -277,7 +311,12 @@ def plain(timeline: Timeline) -> str:
         *_table(CLIENT_COLUMNS, client_rows(timeline)),
     ]
     lines += ["", "events", *map(event_line, collapse_repeats(timeline.events, reading.clock))]
+    lines += ["", *map(_fact_line, traffic_facts(reading, timeline.rates()))]
     return "".join(f"{line.rstrip()}\n" for line in lines)
+
+
+def _fact_line(fact: Fact) -> str:
+    return f"{fact.label + ':':12} {fact.text}"
 
 
 def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
@@ -298,6 +337,10 @@ def as_json(timeline: Timeline) -> dict[str, object]:
         return {"executive": False, "events": _json_events(timeline)}
     rates = timeline.rates()
     votes = reading.votes
+    roles = [
+        dict(zip(JSON_ROLE_KEYS, map(printable, row), strict=True))
+        for row in amf_rows(reading.waiting.services, reading.clock, reading.health)
+    ]
     return {
         "executive": True,
         "time": reading.clock,
@@ -305,7 +348,8 @@ def as_json(timeline: Timeline) -> dict[str, object]:
         "transport": reading.transport,
         "ring_id": {"nodeid": reading.ring_id.nodeid, "seq": reading.ring_id.seq},
         "quorate": reading.quorate,
-        "state": state(timeline)._asdict(),
+        "state": state(reading)._asdict(),
+        "health": reading.health.as_json(),
         "votes": None
         if votes is None
         else {
@@ -327,6 +371,7 @@ def as_json(timeline: Timeline) -> dict[str, object]:
             "dropped": rates.dropped,
         },
         "counters": dict(reading.counters),
+        **({"services": roles} if roles else {}),
         **{table.title.split()[0]: _json_table(table) for table in more_tables(reading)},
         "connections": reading.connections,
         "clients": [

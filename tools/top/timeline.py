@@ -23,6 +23,7 @@ DEPARTURES_MAX: Final = 1000
 LOSSES_OVER: Final = 60.0
 """Length in seconds of the window in which lost pings are counted."""
 CLEAN_SHUTDOWN = "clean shutdown"
+NOT_RUNNING: Final = "the daemon is not running on this node"
 RESENT = "messages retransmitted"
 CRITICAL: Final = frozenset(
     {Kind.LOST, Kind.LINK_DOWN, Kind.QUORUM_LOST, Kind.STATE_WAITS, Kind.DEVICE_SILENT, Kind.GONE}
@@ -95,6 +96,8 @@ class Timeline:
 
     def __init__(self) -> None:
         self.now: Reading | None = None
+        self.failure = NOT_RUNNING
+        """Why `now` is None. Empty while there is a reading."""
         self.before: Reading | None = None
         self._earlier: Reading | None = None
         """The reading that preceded `before`."""
@@ -112,6 +115,7 @@ class Timeline:
     def take(self, reading: Reading, *, periodic: bool = True) -> None:
         """Add a reading. A `periodic` reading also ends the current rate interval."""
         self._earlier, self.before, self.now = self.before, self.now, reading
+        self.failure = ""
         if periodic:
             self._period = (self._period[1] if self._period else reading, reading)
         if self._client_period is None or reading.clients_moment > self._client_period[1].clients_moment:
@@ -133,6 +137,7 @@ class Timeline:
         self.now = self.before = self._earlier = self._period = self._client_period = None
         self._links.clear()
         text = f"the daemon refused the request: {why}" if why else Kind.GONE.template
+        self.failure = text if why else NOT_RUNNING
         self.events.append(Event(clock, text, Kind.GONE))
         trim_events(self.events, EVENTS_MAX)
 

@@ -1,0 +1,119 @@
+"""The steps that all changes of the configuration share: check, show, ask and apply."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from aisexec.config.secrets import NOT_SHOWN, may_be_secret
+from aisexec.services.distribution.messages import Change, File, Outcome, Result, State
+from aisexec.services.options import COROSYNC_CONF
+
+from . import output
+from .files_client import Files
+from .output import CommandError
+
+
+@dataclass(frozen=True)
+class Proposal:
+    """New texts for the files that a daemon has loaded."""
+
+    state: State
+    texts: Mapping[str, str | None]
+    """The new text of each file by its name, or None to remove the file."""
+    sources: Mapping[str, str] = field(default_factory=dict)
+    """The path from which each text was read, to which messages then refer."""
+    allows_missing: bool = False
+
+    def request(self, *, is_check: bool) -> Change:
+        """Return the request for the daemon, which refuses it if its files have changed meanwhile."""
+        files = tuple(File(*one) for one in self.texts.items())
+        return Change(files, self.state.base, self.allows_missing, is_check)
+
+    def diff(self) -> str:
+        """Return a unified diff from the loaded files. It hides the lines of corosync.conf with passwords."""
+        lines = []
+        for name, text in self.texts.items():
+            old, new = (dict(self.state.files)[name] or "").splitlines(), (text or "").splitlines()
+            labels = f"{name} (in use)", self.sources.get(name, f"{name} (new)")
+            for line in difflib.unified_diff(old, new, *labels, n=2, lineterm=""):
+                is_secret = name == COROSYNC_CONF and may_be_secret(line[1:].strip())
+                lines.append(f"{line.partition(':')[0]}: {NOT_SHOWN}" if is_secret else line)
+        return "\n".join(lines)
+
+    def findings(self, outcome: Outcome, kind: str) -> list[str]:
+        """Return the nodes' "errors", "warnings" or "changes", each once, after the nodes that report it."""
+        nodes: dict[str, list[str]] = {}
+        for report in outcome.nodes:
+            for line in getattr(report, kind):
+                nodes.setdefault(self._with_source(line), []).append(report.node)
+        return [f"{', '.join(names)}: {line}" for line, names in nodes.items()]
+
+    def _with_source(self, line: str) -> str:
+        """Name the operator's file in a finding about its content, instead of the path it is to have."""
+        found = re.match(r"(?:\S*/)?([^/\s:]+)(?=:\d)", line)
+        return self.sources[found[1]] + line[found.end() :] if found and found[1] in self.sources else line
+
+    def document(self, outcome: Outcome) -> dict[str, Any]:
+        """Return the result for --json."""
+        return {
+            "result": outcome.result,
+            "files": list(self.texts),
+            "diff": self.diff(),
+            "services": [one._asdict() for one in outcome.services],
+            "nodes": [one._asdict() for one in outcome.nodes],
+            "absent": outcome.absent,
+            "warnings": outcome.warnings,
+            "reasons": outcome.reasons,
+        }
+
+    def effects(self, outcome: Outcome) -> Iterator[str]:
+        """Yield the paragraphs that describe the change."""
+        yield self.diff() or "The files in use on this node have the same text."
+        keys = {
+            one.node: [line.partition(": ")[2].removesuffix(": in force now") for line in one.changes]
+            for one in outcome.nodes
+        }
+        own = [
+            f"{node}: {line}"
+            for node, lines in keys.items()
+            for line in lines
+            if not all(line in others for others in keys.values())
+        ]
+        if own:
+            yield "\n".join(["The nodes' files differ, so these keys change on some nodes only:", *own])
+        rows = [(one.service, one.action.value, one.reason) for one in outcome.services]
+        yield output.table(("SERVICE", "ACTION", "REASON"), rows) or "No service starts, stops or restarts."
+
+
+def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:
+    """Send a request. Print the warnings of a check, and raise CommandError unless the request succeeds."""
+    outcome = files.change(proposal.request(is_check=is_check))
+    if is_check:
+        for line in proposal.findings(outcome, "warnings"):
+            output.warn(line.replace(": warning: ", ": ", 1))
+        for line in outcome.warnings:
+            output.warn(line)
+    if outcome.result in (Result.VALID, Result.APPLIED):
+        return outcome
+    is_refused = outcome.result is Result.REFUSED
+    lines = ["nothing was changed" if is_refused else "the change is not finished", *outcome.reasons]
+    lines += proposal.findings(outcome, "errors")
+    if proposal.sources and any(re.search("there is no (program|unit)", line) for line in lines):
+        lines.append("If it appears only when the service runs, as on a shared disk, add --allow-missing.")
+    status = output.FAILED if is_refused else output.TEMPORARY
+    raise CommandError("\n".join(lines), status, proposal.document(outcome))
+
+
+def confirm_and_apply(files: Files, proposal: Proposal, question: str) -> tuple[dict[str, Any], str]:
+    """Check a proposal, show it, ask and apply it. Return the result as JSON and as text."""
+    output.note("\n\n".join(proposal.effects(submit(files, proposal, is_check=True))) + "\n")
+    output.confirm(question)
+    outcome = submit(files, proposal, is_check=False)
+    text = f"Applied {' and '.join(proposal.texts)} on {', '.join(one.node for one in outcome.nodes)}."
+    if outcome.absent:
+        text += f" Nodes that are down get the change when they return: {', '.join(outcome.absent)}."
+    return proposal.document(outcome), text

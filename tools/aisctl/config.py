@@ -1,0 +1,220 @@
+"""`aisctl config check`, `diff`, `apply` and `rollback`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import click
+
+from aisexec.checking import read_configuration
+from aisexec.config import Loaded
+from aisexec.config.limits import FILE_SIZE_MAX
+from aisexec.config.load import as_text, config_path, file_paths
+from aisexec.services.distribution.messages import Outcome, Result, State
+from aisexec.services.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
+from libais import errors
+
+from . import output
+from .changing import Proposal, confirm_and_apply, submit
+from .files_client import Files
+from .output import CommandError
+
+FILE: Final = click.Path(dir_okay=False, allow_dash=True)
+
+allow_missing_option = click.option(
+    "--allow-missing",
+    is_flag=True,
+    help="Only warn of a program, unit or user that a node lacks, such as a program on a shared disk.",
+)
+
+
+def name_of(path: str, text: str) -> str:
+    """Return whether a file is a corosync.conf or an amf.conf, whatever it is called."""
+    if re.search(r"^\W*(totem|nodelist)[ \t:]*\{", text, re.M) or os.path.basename(path) == COROSYNC_CONF:
+        return COROSYNC_CONF
+    return AMF_CONF
+
+
+def read_files(paths: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the texts of the files and their paths, both by the name under which they are installed."""
+    texts: dict[str, str] = {}
+    sources: dict[str, str] = {}
+    for path in paths:
+        with click.open_file(path, "rb") as file:
+            data = file.read(FILE_SIZE_MAX + 1)
+        if len(data) > FILE_SIZE_MAX:
+            raise CommandError(
+                f"{path} has more than {FILE_SIZE_MAX} bytes, the limit for a configuration file"
+            )
+        name = name_of(path, as_text(data))
+        if name in texts:
+            raise CommandError(f"{sources[name]} and {path} would both be installed as {name}", output.USAGE)
+        texts[name], sources[name] = as_text(data), path
+    return texts, sources
+
+
+def _propose(state: State, paths: Sequence[str], allow_missing: bool) -> Proposal:
+    """Propose the given files, or else those that are on this node's disk."""
+    installed = [path for path in file_paths(state.path).values() if os.path.exists(path)]
+    return Proposal(state, *read_files(paths or installed), allow_missing)
+
+
+@click.command()
+@click.argument("paths", metavar="[FILE]...", nargs=-1, type=FILE)
+@allow_missing_option
+@click.option("--local", is_flag=True, help="Check on this node only.")
+@output.json_option
+def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
+    """Check an amf.conf, a corosync.conf or both on every running node. Nothing is changed.
+
+    Without FILE, this checks the installed files of this node. If the other nodes cannot be asked, for
+    example because the daemon is not running, it says so and checks on this node only.
+
+    Unlike `config apply`, this also compares the parameters of resource and fence agents with the metadata of
+    the agents on this node.
+    """
+    main_file, obstacle = config_path(), ""
+    try:
+        with Files(retry_for=0.0) as files:
+            state = files.state()
+            main_file, obstacle = state.path, state.obstacle
+            if not obstacle and not local:
+                proposal = _propose(state, paths, allow_missing)
+                outcome = _with_slow_checks(proposal, submit(files, proposal, is_check=True))
+                text = f"Valid on {', '.join(one.node for one in outcome.nodes)}."
+                text += f" Down and not checked: {', '.join(outcome.absent)}." if outcome.absent else ""
+                output.result(proposal.document(outcome), text)
+                return output.OK
+    except errors.CsException as error:
+        is_forbidden = isinstance(error, errors.AccessError)
+        obstacle = "Only root can ask the other nodes." if is_forbidden else "The daemon does not answer."
+    if not local:
+        output.warn(f"Checking on this node only. {obstacle}")
+    return _check_here(main_file, *read_files(paths), allow_missing)
+
+
+def _with_slow_checks(proposal: Proposal, outcome: Outcome) -> Outcome:
+    """Add the findings of the checks that run programs, which a daemon leaves out. Raise on an error."""
+    path, texts = proposal.state.path, proposal.texts
+    # Only the difference counts: the daemons have made the quick checks, and in their own environment.
+    quick, slow = (
+        _findings(read_configuration(path, thoroughly=one, replaced=texts)[0], path, proposal.sources)
+        for one in (False, True)
+    )
+    wrong, warnings = ([one for one in new if one not in old] for old, new in zip(quick, slow, strict=True))
+    for line in warnings:
+        output.warn(line.replace(": warning: ", ": ", 1))
+    outcome = outcome._replace(warnings=(*outcome.warnings, *warnings))
+    if wrong:
+        document = proposal.document(outcome._replace(result=Result.REFUSED, reasons=tuple(wrong)))
+        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+    return outcome
+
+
+def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:
+    """Return the errors and the warnings, which name the operator's files instead of the installed ones."""
+    renamed = {file_paths(main_file)[name]: source for name, source in sources.items()}
+    return [
+        [renamed.get(one.where.file, one.where.file) + str(one).removeprefix(one.where.file) for one in found]
+        for found in (loaded.errors, loaded.warnings)
+    ]
+
+
+def _check_here(
+    main_file: str, texts: Mapping[str, str], sources: Mapping[str, str], allow_missing: bool
+) -> int:
+    paths = file_paths(main_file)
+    strict = [] if allow_missing else [paths[name] for name in texts or FILE_NAMES]
+    loaded, _, config = read_configuration(main_file, thoroughly=True, replaced=texts, strict=strict)
+    wrong, warnings = _findings(loaded, main_file, sources)
+    for line in warnings:
+        output.warn(line.replace(": warning: ", ": ", 1))
+    report = {"node": os.uname().nodename, "errors": wrong, "warnings": warnings, "changes": []}
+    document = {
+        "result": "refused" if config is None else "valid",
+        "files": list(loaded.texts),
+        "nodes": [report],
+    }
+    if config is None:
+        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+    output.result(document, "Valid on this node.")
+    return output.OK
+
+
+@click.command()
+@click.argument("paths", metavar="[FILE]...", nargs=-1, type=FILE)
+@allow_missing_option
+@output.json_option
+def diff(paths: tuple[str, ...], allow_missing: bool) -> int:
+    """Show how FILE differs from the configuration in use, and what would start, stop or restart.
+
+    Without FILE, this shows the edits of the installed files that the daemon has not loaded.
+    """
+    with Files(retry_for=0.0) as files:
+        proposal = _propose(files.state(), paths, allow_missing)
+        if proposal.state.obstacle:
+            output.warn(f"Comparing the text only. {proposal.state.obstacle}")
+            output.result({"files": list(proposal.texts), "diff": proposal.diff()}, proposal.diff())
+        else:
+            outcome = submit(files, proposal, is_check=True)
+            output.result(proposal.document(outcome), "\n\n".join(proposal.effects(outcome)))
+    return output.OK
+
+
+@click.command()
+@click.argument("paths", metavar="FILE...", nargs=-1, required=True, type=FILE)
+@allow_missing_option
+@output.yes_option
+@output.json_option
+def apply(paths: tuple[str, ...], allow_missing: bool) -> int:
+    """Install FILE on all nodes, as their amf.conf or corosync.conf, and use it.
+
+    Every running node checks the file. The command then shows what will start, stop or restart, and asks. A
+    node that is down gets the file when it returns. This needs root, quorum and an encrypted cluster.
+
+    FILE replaces the whole amf.conf, so it must list all services. This one runs a web server and its
+    virtual IP on one node at a time:
+
+    \b
+        service web {
+            address = 192.0.2.10/24
+            run = /usr/sbin/nginx -g "daemon off;"
+        }
+
+    Instead of `run`, write `unit = NAME.service` for a systemd unit, or `agent = ocf:heartbeat:NAME
+    KEY=VALUE...` for an OCF resource agent. For alerts, see `aisctl alert test --help`.
+
+    Exit status 75 means that the change may have been committed, but has not been confirmed by all nodes.
+    """
+    texts, sources = read_files(paths)
+    with Files() as files:
+        proposal = Proposal(files.state(), texts, sources, allow_missing)
+        output.result(*confirm_and_apply(files, proposal, f"Install {' and '.join(texts)} on all nodes?"))
+    return output.OK
+
+
+@click.command()
+@click.argument("name", required=False, type=click.Choice(FILE_NAMES))
+@allow_missing_option
+@output.yes_option
+@output.json_option
+def rollback(name: str | None, allow_missing: bool) -> int:
+    """Undo the last `config apply`, `node add` or `node remove`, or the last one that changed the named file.
+
+    The previous file is checked, shown and confirmed like a new one. A second rollback undoes the first.
+    """
+    with Files() as files:
+        state = files.state()
+        known = [one for one in state.revisions if name in (None, one.name)]
+        if not known:
+            raise CommandError(
+                f"there is nothing to roll back: aisctl has not changed {name or 'a file'} yet"
+            )
+        last = max(one.generation for one in known)
+        texts = {one.name: one.previous for one in known if one.generation == last}
+        proposal = Proposal(state, texts, allows_missing=allow_missing)
+        output.result(*confirm_and_apply(files, proposal, f"Roll {' and '.join(texts)} back on all nodes?"))
+    return output.OK

@@ -1,0 +1,195 @@
+"""Finds the services and nodes that an operator names, and sends administrative commands about them.
+
+The daemon takes any name for any command, and prefers a node to a service of the same name. aisctl resolves
+the name first, so that `service stop alpha` cannot put the node alpha on standby.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from difflib import get_close_matches
+from shlex import quote
+from typing import Any, Final
+
+import click
+
+from libais import amf_admin
+from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
+from libais.errors import CsError, CsException, NotExistError
+
+from ..amf.admin_commands import COMMAND_TIMEOUT, CONNECT_TIMEOUT, is_done, wait_for
+from ..health import NodeHealth, read_health
+from . import output
+from .output import CommandError, F
+
+COMPLETION_TIMEOUT: Final = 1.0
+"""Seconds that a press of the tab key waits for the daemon."""
+
+NO_FAILURE: Final = "There is no failure to clear."
+
+Condition = Callable[[Sequence[Row]], bool]
+
+
+class Seconds(click.FloatRange):
+    """A number of seconds that is not negative."""
+
+    name = "seconds"
+
+    def __init__(self) -> None:
+        super().__init__(min=0)
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        seconds = float(super().convert(value, param, ctx))
+        if math.isnan(seconds):
+            self.fail(f"{value!r} is not a number.", param, ctx)
+        return seconds
+
+
+def connect() -> amf_admin.Handle:
+    """Connect to the daemon, and wait for one that is starting."""
+    return amf_admin.Handle(retry_for=CONNECT_TIMEOUT)
+
+
+def short_name(dn: str) -> str:
+    """Return the name in amf.conf for a distinguished name: `web` for `safSg=web,safApp=web`."""
+    return dn.partition(",")[0].rpartition("=")[2]
+
+
+def no_such(kind: str, name: str, known: Iterable[str]) -> CommandError:
+    """Return the error for an unknown name, with the most similar known one."""
+    similar = "".join(f"did you mean {one}? " for one in get_close_matches(name, list(known), 1))
+    return CommandError(f"there is no {kind} {name!r}; {similar}`aisctl {kind} list` shows all of them")
+
+
+def find_service(rows: Sequence[Row], name: str) -> list[Row]:
+    """Return the instances of a service. It has several if each of its copies has its own address."""
+    services = [row for row in rows if row.entity is Entity.INSTANCE]
+    found = [row for row in services if name in (row.label, row.name)]
+    if len(found) > 1:
+        raise CommandError(f"{name!r} is ambiguous; write one of: {' '.join(row.name for row in found)}")
+    found = found or [row for row in services if short_name(row.of) == name]
+    if not found:
+        raise no_such("service", name, (row.label for row in services))
+    return found
+
+
+def find_targets(rows: Sequence[Row], name: str) -> list[Row]:
+    """Return the instances for SERVICE, or the unit for SERVICE/NODE."""
+    service, _, node = name.rpartition("/")
+    if not service or any(row.entity is Entity.INSTANCE and row.label == name for row in rows):
+        return find_service(rows, name)
+    groups = {row.of for row in find_service(rows, service)}
+    units = [row for row in rows if row.entity is Entity.UNIT and row.of in groups]
+    nodeids = {row.nodeid for row in rows if row.entity is Entity.NODE and row.label == node}
+    found = [row for row in units if row.label == node] or [row for row in units if row.nodeid in nodeids]
+    if not found:
+        raise CommandError(
+            f"{service} cannot run on {node!r}, only on {', '.join(row.label for row in units)}"
+        )
+    return found
+
+
+def find_node(name: str) -> NodeHealth:
+    """Return the node with this name or id. It need not be one on which services can run."""
+    nodes = read_health(services=False).nodes
+    found = [one for one in nodes if one.name == name] or [one for one in nodes if str(one.nodeid) == name]
+    if not found:
+        raise no_such("node", name, (one.name for one in nodes))
+    return found[0]
+
+
+def find_host(rows: Sequence[Row], name: str) -> Row:
+    """Return the row of a node on which services can run."""
+    node = find_node(name)
+    found = next((row for row in rows if row.entity is Entity.NODE and row.nodeid == node.nodeid), None)
+    if found is None:
+        raise CommandError(f"no service in amf.conf can run on {node.name}")
+    return found
+
+
+def active_nodes(rows: Sequence[Row], service: str) -> list[str]:
+    """Return the nodes that have confirmed that they run the service with this distinguished name."""
+    labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
+    own = (row for row in rows if row.entity is Entity.ASSIGNMENT and row.name == service)
+    return [
+        labels.get(row.nodeid, str(row.nodeid)) for row in own if row.role == HaState.ACTIVE and row.confirmed
+    ]
+
+
+def is_settled(rows: Sequence[Row]) -> bool:
+    """Return True if no start or stop is in progress anywhere."""
+    return all(row.confirmed for row in rows if row.entity is Entity.ASSIGNMENT)
+
+
+def waiting_options(command: F) -> F:
+    """Add --no-wait, --timeout and --json to an administrative command."""
+    timeout = click.option(
+        "--timeout", type=Seconds(), default=COMMAND_TIMEOUT, metavar="S",
+        help=f"Seconds to wait for completion (default: {COMMAND_TIMEOUT:g}).",
+    )  # fmt: skip
+    no_wait = click.option("--no-wait", is_flag=True, help="Return as soon as the command is accepted.")
+    return no_wait(timeout(output.json_option(command)))
+
+
+class Request:
+    """The administrative operations of one command line, which share its timeout."""
+
+    def __init__(self, amf: amf_admin.Handle, subject: str, no_wait: bool, timeout: float) -> None:
+        self._amf = amf
+        self._subject = subject
+        self._timeout = timeout
+        self._until = time.monotonic() + timeout
+        self.waits = not no_wait
+        self.changed = False
+        """True once the daemon has accepted an operation that changes something."""
+
+    def send(
+        self, operation: Operation, entity: str, node: str = "", is_complete: Condition | None = None
+    ) -> None:
+        """Send an operation and, without --no-wait, wait until it has completed."""
+        before = self._amf.entities()
+        try:
+            if not self._amf.order(operation, entity, node):
+                return
+        except (RefusedError, NotExistError) as error:
+            status = output.TEMPORARY if error.code == CsError.TRY_AGAIN else output.FAILED
+            raise CommandError(f"{self._subject}: {error.what}", status) from None
+        self.changed = True
+        self.wait(is_complete or (lambda rows: is_done(operation, before, rows, entity, node)))
+
+    def wait(self, is_reached: Condition) -> None:
+        """Wait until the status satisfies a condition, unless --no-wait was given."""
+        if self.waits and not wait_for(self._amf, is_reached, self._until):
+            raise CommandError(
+                f"{self._subject}: the command was accepted, but is not complete after {self._timeout:g} s"
+                " (--timeout). The cluster continues with it; see `aisctl status`",
+                details={"changed": self.changed},
+            )
+
+    def finish(self, text: str, **details: object) -> int:
+        """Print the result. `text` describes the state that the command has led to."""
+        if self.changed and not self.waits:
+            text = f"{self._subject}: the command was accepted."
+        output.result({"name": self._subject, "changed": self.changed, "waited": self.waits, **details}, text)
+        return output.OK
+
+
+def complete_service(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
+    """Return the names of services for shell completion."""
+    return _complete(Entity.INSTANCE, begun)
+
+
+def complete_node(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
+    """Return the names of nodes for shell completion."""
+    return _complete(Entity.NODE, begun)
+
+
+def _complete(entity: Entity, begun: str) -> list[str]:
+    with suppress(CsException), amf_admin.Handle(connect_timeout=COMPLETION_TIMEOUT) as amf:
+        names = (row.label for row in amf.entities() if row.entity is entity)
+        # The shells' scripts insert a name unquoted.
+        return [name for name in names if name.startswith(begun) and quote(name) == name]
+    return []

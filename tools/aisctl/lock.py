@@ -1,0 +1,112 @@
+"""`aisctl lock`: cluster-wide locks."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+import click
+
+from libais import lck
+from libais._sa_types import decode
+from libais.errors import NotExistError
+
+from ..lck import print_locks, state_of
+from ..lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
+from . import output
+from .entities import Seconds, complete_node, find_node
+from .output import CommandError
+
+
+def _connect() -> lck.Handle:
+    return lck.Handle(retry_for=CONNECT_TIMEOUT)
+
+
+@click.command()
+@output.json_option
+def list_() -> None:
+    """List the holders and waiters of all locks."""
+    with _connect() as locks:
+        if not output.wants_json():
+            print_locks(locks)
+            return
+        found = [
+            {
+                "name": decode(one.name), "mode": one.mode.name.lower(), "nodeid": one.node, "pid": one.pid,
+                "state": state_of(one), "since": one.since, "fencing_token": one.number,
+            }
+            for one in locks.taken()
+        ]  # fmt: skip
+    output.result({"locks": found})
+
+
+@click.command()
+@click.argument("name")
+@click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
+@click.option(
+    "--no-wait", is_flag=True, help="Skip the job if the lock is held, or another node has just run it."
+)
+@click.option(
+    "--timeout", type=Seconds(), metavar="S", help="Seconds to wait for the lock (default: no limit)."
+)
+@click.option("--shared", is_flag=True, help="Take a shared lock instead of an exclusive one.")
+@output.json_option
+def run(name: str, command: Sequence[str], no_wait: bool, timeout: float | None, shared: bool) -> int:
+    """Run a command while holding the cluster-wide lock NAME.
+
+    The command and all its processes are stopped if the lock is lost. AISEXEC_LOCK_NUMBER holds the lock's
+    fencing token. With --json, one line of JSON follows the command's own output.
+
+    \b
+    With this line in the crontab of every node, the report runs on one of them:
+      0 3 * * *  root  aisctl lock run --no-wait nightly-report -- /usr/local/bin/report
+
+    \b
+    Exit status: that of the command, or 128 plus the signal that killed it, or
+      1    the lock was lost, or this partition may not grant it to a --no-wait job
+      69   cannot connect to the daemon
+      75   the lock is held, another node has just run the job, or the timeout has expired
+      126  the command cannot be executed
+      127  the command was not found
+    """
+    with _connect() as locks:
+        try:
+            status = run_job(locks, Job(name, command, no_wait, timeout, shared), output.warn)
+        except JobError as error:
+            if error.is_silent and not output.wants_json():
+                return error.status
+            raise CommandError(str(error), error.status) from None
+    if output.wants_json():
+        print(json.dumps({"name": name, "exit_status": status}))
+    return status
+
+
+@click.command()
+@click.argument("name")
+@click.argument("node", shell_complete=complete_node)
+@click.argument("pid", type=click.IntRange(1, 2**31 - 1))
+@output.yes_option
+@output.json_option
+def release(name: str, node: str, pid: int) -> None:
+    """Take a lock away from a hung process, and notify the process. This can lose data."""
+    found = find_node(node)
+    holder = f"process {pid} on {found.name}"
+    output.confirm(f"If {holder} continues to work, it can corrupt what {name!r} protects. Release the lock?")
+    with _connect() as locks:
+        try:
+            locks.free(name, found.nodeid, pid)
+        except NotExistError:
+            raise CommandError(f"{holder} does not hold the lock {name!r}") from None
+    output.result({"name": name, "released": True}, f"The lock {name!r} is released.")
+
+
+@click.command()
+@click.argument("name")
+@output.yes_option
+@output.json_option
+def purge(name: str) -> None:
+    """Release the orphan locks that C programs have left behind (SA_LCK_LOCK_ORPHAN). This can lose data."""
+    with _connect() as locks:
+        output.confirm(f"An orphan lock can mean that what {name!r} protects is half-changed. Release it?")
+        locks.purge(name)
+    output.result({"name": name, "purged": True}, f"{name!r} has no orphan locks any more.")

@@ -1,0 +1,112 @@
+"""`aisctl node add` and `aisctl node remove`, which edit the files in use and apply them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from aisexec.config.editing import CorosyncFile, EditError, add_node, remove_node, value_of, without_node
+from aisexec.config.load import file_paths
+from aisexec.services.options import AMF_CONF, COROSYNC_CONF
+
+from . import output
+from .changing import Proposal, confirm_and_apply
+from .files_client import Files
+from .new_nodes import START, copy_commands, default_key_path, parse_node
+from .output import CommandError
+
+
+@contextmanager
+def _editing(file: CorosyncFile) -> Iterator[None]:
+    """Turn a refused edit into an error of the command, and explain what an edit means for quorum."""
+    was_two_node = file.value("quorum", "two_node") == "1"
+    try:
+        yield
+    except EditError as error:
+        raise CommandError(f"{error}\nNothing was changed.") from None
+    count, is_two_node = len(file.sections("nodelist.node")), file.value("quorum", "two_node") == "1"
+    if is_two_node and not was_two_node:
+        output.note(
+            "Two nodes have no majority, so two_node is set. Services fail over from a lost node only with"
+            " fencing, two_node_takeover or `aisctl node confirm-off`."
+        )
+    elif was_two_node and count > 2:
+        output.note("two_node is removed. Until the new node runs, quorum needs both of the other nodes.")
+    if file.value("quorum.device", "model"):
+        output.warn(f"Check that the quorum device's votes and algorithm suit {count} nodes, and restart it.")
+
+
+@click.command()
+@click.argument("word", metavar="NAME=ADDRESS")
+@click.option(
+    "--nodeid", type=click.IntRange(1, 2**32 - 1), help="The node's id (default: the highest plus 1)."
+)
+@output.yes_option
+@output.json_option
+def add(word: str, nodeid: int | None) -> int:
+    """Add a node to corosync.conf on all nodes, and print how to start it. Run this on a running node.
+
+    With several links, give one address for each, separated by commas. two_node and expected_votes follow the
+    number of nodes. Comments and layout stay. This needs root, quorum and an encrypted cluster.
+    """
+    node = parse_node(word)
+    with Files() as files:
+        state = files.state()
+        loaded = dict(state.files)
+        file = CorosyncFile(loaded[COROSYNC_CONF] or "")
+        with _editing(file):
+            add_node(file, node.name, node.addresses, nodeid)
+        if file.sections("amf.fence_device") or file.items("nodelist.node", "fence"):
+            output.warn(f"Give {node.name} a fence device with `aisctl config apply` before you start it.")
+        proposal = Proposal(state, {COROSYNC_CONF: file.text}, allows_missing=True)
+        document, text = confirm_and_apply(files, proposal, f"Add {node.name} to the cluster?")
+    paths = [path for name, path in file_paths(state.path).items() if loaded[name] is not None]
+    if not file.value("totem", "key"):
+        paths.append(file.value("totem", "keyfile") or default_key_path())
+    copies = copy_commands(paths, node)
+    steps = [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
+    steps += [*(f"    {command}" for command in copies), f"Then run this on {node.name}:", f"    {START}"]
+    output.result({**document, "added": node.name, "next_steps": [*copies, START]}, "\n".join([text, *steps]))
+    return output.OK
+
+
+@click.command()
+@click.argument("name")
+@output.yes_option
+@output.json_option
+def remove(name: str) -> int:
+    """Remove a stopped node from corosync.conf and from the `nodes` lines of amf.conf, on all nodes.
+
+    First run `systemctl disable --now corosync` on that node. two_node and expected_votes follow the number
+    of nodes. Comments and layout stay. This needs root, quorum and an encrypted cluster.
+    """
+    with Files() as files:
+        state = files.state()
+        loaded = dict(state.files)
+        file = CorosyncFile(loaded[COROSYNC_CONF] or "")
+        node = file.node(name)
+        if node is None:
+            known = ", ".join(item.text for item in file.items("nodelist.node", "name"))
+            raise CommandError(
+                f"there is no node {name} in nodelist" + (f"; it has {known}" if known else "")
+            )
+        name = value_of(node, "name") or name
+        if value_of(node, "nodeid") in map(str, state.members):
+            advice = "Run `systemctl disable --now corosync` there, and then this command on another node."
+            raise CommandError(f"{name} is running\n{advice}")
+        with _editing(file):
+            remove_node(file, node)
+            texts = {COROSYNC_CONF: file.text}
+            if (old := loaded[AMF_CONF]) is not None and (new := without_node(old, name)) != old:
+                texts[AMF_CONF] = new
+        question = (
+            f"The cluster will neither wait for {name} nor fence it. If {name} is only cut off, services"
+            " can run"
+            f" twice and lose data. Is {name} stopped, and should it be removed?"
+        )
+        document, text = confirm_and_apply(files, Proposal(state, texts, allows_missing=True), question)
+    advice = f"{name} still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
+    output.result({**document, "removed": name}, f"{text}\n{advice}")
+    return output.OK

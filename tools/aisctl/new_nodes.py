@@ -1,0 +1,67 @@
+"""What `aisctl init` and `aisctl node add` share: naming a node, and getting the files to it."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import click
+
+from aisexec.config.machine import KEY_VARIABLES
+from aisexec.keygen import DEFAULT_KEYFILE
+
+NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", re.ASCII)
+"""The names of nodes, hosts and clusters that need no quoting in a configuration file or a shell."""
+
+START: Final = "systemctl enable --now corosync"
+
+
+class NewNode(NamedTuple):
+    """A node as the command line gives it."""
+
+    name: str
+    addresses: tuple[str, ...]
+    """One address or host name for each link."""
+
+
+def parse_node(text: str) -> NewNode:
+    """Parse NAME=ADDRESS[,ADDRESS...], or a NAME that DNS resolves. Raise click.UsageError."""
+    name, equals, addresses = text.partition("=")
+    if not NAME.fullmatch(name) or _is_address(name):
+        raise click.UsageError(f"{name!r} is not a host name; write a node as NAME=ADDRESS")
+    node = NewNode(name, tuple(addresses.split(",")) if equals else (name,))
+    for address in node.addresses:
+        if not is_host(address):
+            raise click.UsageError(f"{address!r} is not an IP address or host name; write {name}=192.0.2.1")
+    return node
+
+
+def is_host(text: str) -> bool:
+    """Return True for an IP address without a prefix length, and for a host name."""
+    return _is_address(text) or (NAME.fullmatch(text) is not None and not text.replace(".", "").isdigit())
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return re.fullmatch(r"[\w.:%-]+", text, re.ASCII) is not None  # a scope may contain anything
+
+
+def default_key_path() -> str:
+    """Return the key file that the daemon reads if corosync.conf names none."""
+    return next((os.environ[name] for name in KEY_VARIABLES if os.environ.get(name)), DEFAULT_KEYFILE)
+
+
+def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:
+    """Return the commands that copy these files to the same paths on a node, with their modes."""
+    host = f"[{node.addresses[0]}]" if ":" in node.addresses[0] else node.addresses[0]
+    folders: dict[str, list[str]] = {}
+    for path in map(os.path.abspath, paths):
+        folders.setdefault(os.path.dirname(path), []).append(path)
+    return [shlex.join(["scp", "-p", *files, f"root@{host}:{folder}/"]) for folder, files in folders.items()]

@@ -1,0 +1,233 @@
+"""`aisctl node` and `aisctl maintenance`. Adding and removing nodes is in membership.py."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import click
+
+from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
+
+from ..amf.admin_commands import FENCE_TIMEOUT
+from ..health import Release, read_health, takeover_delay
+from . import output
+from .entities import (
+    NO_FAILURE,
+    Condition,
+    Request,
+    Seconds,
+    active_nodes,
+    complete_node,
+    connect,
+    find_host,
+    find_node,
+    is_settled,
+    waiting_options,
+)
+from .output import CommandError
+from .status import node_lines, print_lines
+
+MAINTENANCE_NOTE: Final = "maintenance"
+"""The note that the daemon puts on the cluster or a node in maintenance mode."""
+
+node_argument = click.argument("node", shell_complete=complete_node)
+optional_node = click.argument("node", required=False, shell_complete=complete_node)
+
+
+@click.command()
+@output.json_option
+def list_() -> None:
+    """List all nodes: online, standby, maintenance, lost, off, or unknown from this node."""
+    nodes = read_health(services=False).nodes
+    if output.wants_json():
+        output.result({"nodes": [one.as_json() for one in nodes]})
+    else:
+        print_lines(node_lines(nodes))
+
+
+@click.command()
+@node_argument
+@waiting_options
+def standby(node: str, no_wait: bool, timeout: float) -> int:
+    """Move all services off a node, and keep them off until `aisctl node unstandby`.
+
+    The node keeps its vote. A service that no other node can run stops, and the command warns of that.
+    """
+    with connect() as amf:
+        rows = amf.entities()
+        host = find_host(rows, node)
+        moving = {row.name: row.label for row in _assignments(rows, host) if row.role == HaState.ACTIVE}
+        request = Request(amf, host.label, no_wait, timeout)
+        if host.admin != Admin.LOCKED_INSTANTIATION:
+            request.send(Operation.LOCK, host.name)
+        if no_wait:
+            return request.finish(f"{host.label} is on standby.")
+        request.wait(lambda rows: is_settled(rows) or all(active_nodes(rows, name) for name in moving))
+        rows = amf.entities()
+        if left := _assignments(rows, host):
+            text = f"{host.label} is on standby, but {left[0].label} has not left it."
+            raise CommandError(f"{text}\n{amf.why(left[0].name)}", details={"changed": request.changed})
+        nodes = {label: active_nodes(rows, name) for name, label in moving.items()}
+        for label in (label for label, where in nodes.items() if not where):
+            output.warn(f"{label} is not running any more; see `aisctl service why {label}`")
+        moved = [f"{label} runs on {', '.join(where)}." for label, where in nodes.items() if where]
+        return request.finish("\n".join([f"{host.label} is on standby.", *moved]), active=nodes)
+
+
+def _assignments(rows: Sequence[Row], host: Row) -> list[Row]:
+    return [row for row in rows if row.entity is Entity.ASSIGNMENT and row.nodeid == host.nodeid]
+
+
+@click.command()
+@node_argument
+@waiting_options
+def unstandby(node: str, no_wait: bool, timeout: float) -> int:
+    """Let a node run services again. Running services move back only if they have failback."""
+    with connect() as amf:
+        host = find_host(amf.entities(), node)
+        request = Request(amf, host.label, no_wait, timeout)
+        if host.admin == Admin.LOCKED_INSTANTIATION:
+            request.send(Operation.UNLOCK_INSTANTIATION, host.name)
+        request.send(Operation.UNLOCK, host.name)
+        return request.finish(f"{host.label} may run services.")
+
+
+@click.command()
+@node_argument
+@waiting_options
+def clear(node: str, no_wait: bool, timeout: float) -> int:
+    """Clear the failures of a node and of all services on it. Fix the cause first."""
+    with connect() as amf:
+        host = find_host(amf.entities(), node)
+        request = Request(amf, host.label, no_wait, timeout)
+        request.send(Operation.REPAIRED, host.name)
+        return request.finish(f"The failures on {host.label} are cleared." if request.changed else NO_FAILURE)
+
+
+@click.command()
+@click.argument("nodes", metavar="NODE...", nargs=-1, required=True, shell_complete=complete_node)
+@output.json_option
+def what_if(nodes: Sequence[str]) -> None:
+    """Show where services would go if these nodes failed together, and how soon. Nothing is changed."""
+    nodeids = list(dict.fromkeys(find_node(name).nodeid for name in nodes))
+    with connect() as amf:
+        rows = amf.what_if(nodeids)
+    moves = [
+        {
+            "service": row.label,
+            "from": row.of,
+            "to": row.note if row.nodeid else None,
+            "seconds": row.after / 1000 if row.nodeid else None,
+            "waits_for": Release(row.presence).name.lower(),
+            "note": "" if row.nodeid else row.note,
+        }
+        for row in rows
+    ]
+    table = [(row.label, row.of, row.note, takeover_delay(row)) for row in rows]
+    text = output.table(("SERVICE", "FROM", "TO", "AFTER AT MOST"), table)
+    output.result({"moves": moves}, text or "No service would have to move.")
+
+
+@click.command()
+@node_argument
+@click.option(
+    "--timeout", type=Seconds(), default=FENCE_TIMEOUT, metavar="S",
+    help=f"Seconds to wait for the result (default: {FENCE_TIMEOUT:g}).",
+)  # fmt: skip
+@output.yes_option
+@output.json_option
+def fence(node: str, timeout: float) -> None:
+    """Switch another node off with its fence devices. This needs root and quorum, and can lose data.
+
+    To configure a device, put its fence agent in corosync.conf as shown here. Give each node of `nodelist`
+    its own options, such as `fence: ip=192.0.2.101`. Then run `aisctl config apply` and `aisctl node
+    fence-test`.
+
+    \b
+        amf {
+            fence: fence_ipmilan username=admin password_script=/etc/corosync/ipmi
+        }
+    """
+    from ..amf import fence_commands
+
+    name = find_node(node).name
+    output.confirm(f"{name} will be switched off without a shutdown, and loses unsaved data. Fence it?")
+    with connect() as amf:
+        try:
+            problem = fence_commands.fence(amf, name, timeout)
+        except RefusedError as error:
+            problem = f"{name}: {error.what}"
+    if problem:
+        raise CommandError(problem)
+    output.result({"name": name, "fenced": True}, f"{name} is fenced.")
+
+
+@click.command()
+@optional_node
+@output.json_option
+def fence_test(node: str | None) -> None:
+    """Ask the fence devices about one node or all, without switching anything. The daemon need not run.
+
+    The exit status is 1 if a device fails or reports a member as off, or if the named node has no device.
+    """
+    from ..amf import fence_commands
+
+    tests, problem = fence_commands.fence_test(node)
+    document = {"tests": [{**one._asdict(), "outcome": one.outcome.value} for one in tests]}
+    if not (problem and output.wants_json()):
+        output.result(document, output.table(fence_commands.TEST_HEAD, fence_commands.device_table(tests)))
+    if problem:
+        raise CommandError(problem, details=document)
+
+
+@click.command()
+@node_argument
+@output.yes_option
+@waiting_options
+def confirm_off(node: str, no_wait: bool, timeout: float) -> int:
+    """Confirm that a lost node is powered off (manual fencing). This can lose data.
+
+    Its services fail over and its locks are released at once. If it is in fact still running, its services
+    run twice (split brain), so check its power first. A replica that may lack its writes is not promoted.
+    """
+    found = find_node(node)
+    output.confirm(
+        f"If {found.name} is still running, its services will run twice and can corrupt their data."
+        " Have you checked that it is powered off?"
+    )
+    with connect() as amf:
+        request = Request(amf, found.name, no_wait, timeout)
+        request.send(Operation.GONE, str(found.nodeid), is_complete=_released(found.nodeid))
+        return request.finish(f"{found.name} counts as powered off.")
+
+
+def _released(nodeid: int) -> Condition:
+    return lambda rows: not any(row.entity is Entity.ASSIGNMENT and row.nodeid == nodeid for row in rows)
+
+
+@click.command()
+@click.argument("switch", metavar="[on|off]", type=click.Choice(["on", "off"]), required=False)
+@optional_node
+@waiting_options
+def maintenance(switch: str | None, node: str | None, no_wait: bool, timeout: float) -> int:
+    """Turn maintenance mode on or off, for one node or the cluster. Without arguments, show where it is on.
+
+    In maintenance mode nothing is started, stopped or moved, so you can work on services by hand. It cannot
+    be turned on if absent nodes could get quorum without knowing of it. When it is turned off, running
+    services keep running.
+    """
+    with connect() as amf:
+        rows = amf.entities()
+        if switch is None:
+            found = [row for row in rows if row.note == MAINTENANCE_NOTE]
+            nodes = [row.label for row in found if row.entity is Entity.NODE]
+            is_on = any(row.entity is Entity.CLUSTER for row in found)
+            where = ", ".join(["the cluster"] * is_on + nodes)
+            text = f"Maintenance mode is on for {where}." if where else "Maintenance mode is off."
+            output.result({"cluster": is_on, "nodes": nodes}, text)
+            return output.OK
+        name = "cluster" if node is None else find_host(rows, node).name
+        request = Request(amf, name, no_wait, timeout)
+        request.send(Operation.MAINTENANCE_ON if switch == "on" else Operation.MAINTENANCE_OFF, name)
+        return request.finish(f"Maintenance mode is {switch} for {name if node else 'the cluster'}.")

@@ -1,0 +1,111 @@
+"""`aisctl queue`: message queues."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import click
+
+from libais import msg
+from libais._sa_types import decode
+from libais.errors import NotExistError
+
+from .. import msg as tables
+from . import output
+
+
+@contextmanager
+def _connect(name: str = "") -> Iterator[msg.Handle]:
+    """Connect to the daemon for a command about the queue `name`."""
+    try:
+        with msg.Handle(retry_for=tables.CONNECT_TIMEOUT) as messages:
+            yield messages
+    except NotExistError:
+        raise output.CommandError(
+            f"there is no queue {name!r}; `aisctl queue list` shows all of them"
+        ) from None
+
+
+@click.command()
+@output.json_option
+def list_() -> None:
+    """List the queues with their readers and the number of messages of each priority, and the groups."""
+    with _connect() as messages:
+        if not output.wants_json():
+            tables.list_queues(messages)
+            tables.list_groups(messages)
+            return
+        groups = [
+            {
+                "name": decode(one.name),
+                "policy": one.policy.name.lower(),
+                "queues": list(map(decode, one.queues)),
+            }
+            for one in messages.groups()
+        ]
+        output.result({"queues": list(map(_queue, messages.queues())), "groups": groups})
+
+
+def _queue(queue: msg.Listed) -> dict[str, Any]:
+    return {
+        "name": decode(queue.name),
+        "reader": {"nodeid": queue.node, "pid": queue.pid} if queue.node else None,
+        "messages": [area.messages for area in queue.status.areas],
+        "oldest": queue.oldest,
+    }
+
+
+@click.command()
+@click.argument("name")
+@output.json_option
+def show(name: str) -> None:
+    """List a queue's messages in reading order, with the start of their data. Nothing is removed."""
+    with _connect(name) as messages:
+        if not output.wants_json():
+            tables.show(messages, name)
+            return
+        found = [
+            {
+                "priority": one.priority, "sent": one.sent, "nodeid": one.id.node,
+                "sender": decode(one.sender), "bytes": one.size,
+                "start_base64": b64encode(one.data).decode(),
+            }
+            for one in messages.browse(name, tables.SHOWN_BYTES)
+        ]  # fmt: skip
+    output.result({"name": name, "messages": found})
+
+
+def _confirm(messages: msg.Handle, name: str, question: str) -> None:
+    found = next((one for one in messages.queues() if decode(one.name) == name), None)
+    if found is None:
+        raise NotExistError(name)
+    count = sum(area.messages for area in found.status.areas)
+    output.confirm(f"The unread messages of {name!r} will be lost ({count} at present). {question}")
+
+
+@click.command()
+@click.argument("name")
+@output.yes_option
+@output.json_option
+def purge(name: str) -> None:
+    """Delete all messages in a queue. This loses data."""
+    with _connect(name) as messages:
+        _confirm(messages, name, "Delete them?")
+        dropped = messages.purge(name)
+    output.result({"name": name, "dropped": dropped}, f"Messages deleted: {dropped}.")
+
+
+@click.command()
+@click.argument("name")
+@output.yes_option
+@output.json_option
+def remove(name: str) -> None:
+    """Remove a queue and its messages, when its reader has closed it. This loses data.
+    """
+    with _connect(name) as messages:
+        _confirm(messages, name, "Remove the queue?")
+        messages.unlink(name)
+    output.result({"name": name, "removed": True}, f"The queue {name!r} is removed.")

@@ -1,0 +1,324 @@
+"""`aisctl service`: list, explain, start, stop and move services."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import click
+
+from libais.amf_admin import Admin, Entity, Handle, Operation, Presence, Row
+
+from ..amf.admin_commands import places_of
+from ..amf.history import HISTORY_HEAD, history_table
+from ..amf.status import ABSENT_NOTE, role_of
+from ..health import read_health
+from . import output
+from .entities import (
+    NO_FAILURE,
+    Request,
+    active_nodes,
+    complete_node,
+    complete_service,
+    connect,
+    find_host,
+    find_service,
+    find_targets,
+    is_settled,
+    short_name,
+    waiting_options,
+)
+from .output import CommandError
+from .status import Line, print_lines, service_lines
+
+STATES: Final = {
+    Presence.UNINSTANTIATED: "stopped",
+    Presence.INSTANTIATING: "starting",
+    Presence.INSTANTIATED: "running",
+    Presence.TERMINATING: "stopping",
+    Presence.RESTARTING: "restarting",
+    Presence.INSTANTIATION_FAILED: "failed to start",
+    Presence.TERMINATION_FAILED: "failed to stop",
+}
+
+service_argument = click.argument("service", shell_complete=complete_service)
+optional_service = click.argument("service", required=False, shell_complete=complete_service)
+
+
+@click.command()
+@output.json_option
+def list_() -> None:
+    """List the services, with their health and the nodes on which they run."""
+    services = read_health().services
+    if output.wants_json():
+        output.result({"services": [one.as_json() for one in services]})
+    else:
+        print_lines(service_lines(services, time.time()))
+
+
+@click.command()
+@service_argument
+@output.json_option
+def show(service: str) -> None:
+    """Show a service's health, and its role and steps on each of its nodes.
+
+    With --json, the result also has the distinguished names that AMF-aware applications use.
+    """
+    with connect() as amf:
+        rows = amf.entities(components=True)
+    instances = find_service(rows, service)
+    health = [one for one in read_health().services if one.name in {row.label for row in instances}]
+    units = list(_units(rows, instances))
+    if output.wants_json():
+        output.result({"services": [one.as_json() for one in health], "nodes": units})
+        return
+    table = [
+        (
+            one["node"],
+            one["role"],
+            ", ".join(f"{step['name']} {step['state']}" for step in one["steps"]) or one["state"],
+            one["note"],
+        )
+        for one in units
+    ]
+    lines = output.table(("NODE", "ROLE", "STEPS", "NOTE"), table).split("\n")
+    print_lines([*service_lines(health, time.time()), Line(""), *map(Line, lines)])
+
+
+def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, Any]]:
+    """Describe each unit of a service. What a node last reported before it was lost is not shown."""
+    nodes = {row.nodeid: row for row in rows if row.entity is Entity.NODE}
+    names, groups = {row.name for row in instances}, {row.of for row in instances}
+    roles = {row.of: row for row in rows if row.entity is Entity.ASSIGNMENT and row.name in names}
+    for unit in (row for row in rows if row.entity is Entity.UNIT and row.of in groups):
+        node, role = nodes.get(unit.nodeid), roles.get(unit.name)
+        is_known = node is None or node.note != ABSENT_NOTE
+        steps = (row for row in rows if row.entity is Entity.COMPONENT and row.of == unit.name and is_known)
+        stopped = "stopped here by an operator" if unit.admin > Admin.UNLOCKED else ""
+        yield {
+            "node": unit.label if node is None else node.label,
+            "dn": unit.name,
+            "role": "unknown" if not is_known else role_of(role) if role else "-",
+            "state": STATES[Presence(unit.presence)] if is_known else "unknown",
+            "steps": [
+                {"name": one.label, "dn": one.name, "state": STATES[Presence(one.presence)]} for one in steps
+            ],
+            "note": "; ".join(filter(None, (stopped, (role or unit).note))) if is_known else "not reachable",
+        }
+
+
+@click.command()
+@service_argument
+@output.json_option
+def why(service: str) -> None:
+    """Explain why a service runs where it does, or why it does not run, with a reason for each node."""
+    with connect() as amf:
+        texts = [amf.why(row.name) for row in find_targets(amf.entities(), service)]
+    text = "\n".join(texts)
+    output.result({"name": service, "lines": text.split("\n")}, text)
+
+
+@click.command()
+@optional_service
+@output.json_option
+def history(service: str | None) -> None:
+    """List the recent events of one service or of all, oldest first. The text folds repeated events."""
+    with connect() as amf:
+        names = [""] if service is None else [row.name for row in find_targets(amf.entities(), service)]
+        found = dict.fromkeys(event for name in names for event in amf.history(name))
+    events = sorted(found, key=lambda row: -row.since)
+    document = [
+        {"time": row.since / 1e9, "service": row.label, "node": row.of, "text": row.note}
+        for row in reversed(events)
+    ]
+    text = output.table(HISTORY_HEAD, history_table(events, time.time()))
+    output.result({"events": document}, text or "There are no events yet.")
+
+
+def _chosen(rows: Sequence[Row], service: str | None, everything: bool) -> str | None:
+    """Return the named service, or None for all. As in the daemon, the name `cluster` means all."""
+    if everything == (service is not None):
+        raise click.UsageError("Name one service, or use --all.", click.get_current_context())
+    is_service = any(row.entity is Entity.INSTANCE and row.label == service for row in rows)
+    return None if service == "cluster" and not is_service else service
+
+
+def _targets(rows: Sequence[Row], service: str | None) -> list[Row]:
+    if service is None:
+        return [row for row in rows if row.entity is Entity.CLUSTER]
+    return find_targets(rows, service)
+
+
+def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> int:
+    """Report where the services run. Fail if the cluster has nothing more to do and one does not run."""
+    if not request.waits:
+        return request.finish("Nothing had to be done.")
+    request.wait(lambda rows: is_settled(rows) or all(active_nodes(rows, one.name) for one in services))
+    rows = amf.entities()
+    nodes = {one.label: active_nodes(rows, one.name) for one in services}
+    for one in services:
+        if not nodes[one.label]:
+            raise CommandError(f"{one.label} is not running.\n{amf.why(one.name)}", details={"active": nodes})
+    text = "\n".join(f"{name} runs on {', '.join(where)}." for name, where in nodes.items())
+    return request.finish(text, active=nodes)
+
+
+@click.command()
+@optional_service
+@click.option("--all", "everything", is_flag=True, help="Undo `stop --all`, as does the name `cluster`.")
+@waiting_options
+def start(service: str | None, everything: bool, no_wait: bool, timeout: float) -> int:
+    """Start a service that was stopped, and wait until it runs.
+
+    SERVICE/NODE allows the service on that node again. If the service cannot run, the command explains why
+    and exits with status 1; the cluster still starts it as soon as it can.
+    """
+    with connect() as amf:
+        rows = amf.entities()
+        service = _chosen(rows, service, everything)
+        targets = _targets(rows, service)
+        request = Request(amf, service or "all services", no_wait, timeout)
+        for row in targets:
+            if row.admin == Admin.LOCKED_INSTANTIATION:
+                request.send(Operation.UNLOCK_INSTANTIATION, row.name)
+            request.send(Operation.UNLOCK, row.name)
+        if len(targets) > 1 and targets[0].entity is Entity.INSTANCE:
+            # aisexec-amf locks the group of several copies, and the status has no row for a group.
+            request.send(Operation.UNLOCK, targets[0].of, is_complete=lambda rows: True)
+        if service is None:
+            request.wait(is_settled)
+            return request.finish("Services may run. See `aisctl status`.")
+        if targets[0].entity is Entity.UNIT:
+            return request.finish(f"{short_name(targets[0].of)} may run on {targets[0].label}.")
+        return _finish_running(amf, request, targets)
+
+
+@click.command()
+@optional_service
+@click.option("--all", "everything", is_flag=True, help="Stop all services of the cluster.")
+@click.option("--drain", is_flag=True, help="Let an AMF-aware application finish its current work first.")
+@click.option(
+    "--terminate", is_flag=True, help="With SERVICE/NODE or --all: also stop idle AMF-aware processes."
+)
+@waiting_options
+def stop(
+    service: str | None, everything: bool, drain: bool, terminate: bool, no_wait: bool, timeout: float
+) -> int:
+    """Stop a service, and keep it stopped until `aisctl service start`, even if all nodes restart.
+
+    Services that must run with it or after it stop too. SERVICE/NODE keeps the service off that node only,
+    so it moves to another one.
+    """
+    with connect() as amf:
+        rows = amf.entities()
+        service = _chosen(rows, service, everything)
+        targets = _targets(rows, service)
+        if terminate and (no_wait or targets[0].entity is Entity.INSTANCE):
+            text = "--terminate needs SERVICE/NODE or --all, and cannot be used with --no-wait."
+            raise click.UsageError(text, click.get_current_context())
+        request = Request(amf, service or "all services", no_wait, timeout)
+        for row in targets:
+            if row.admin in (Admin.UNLOCKED, Admin.SHUTTING_DOWN):
+                drains = drain and row.admin == Admin.UNLOCKED
+                request.send(Operation.SHUTDOWN if drains else Operation.LOCK, row.name)
+            if terminate:
+                request.send(Operation.LOCK_INSTANTIATION, row.name)
+        left = [row for row in places_of(amf.entities(), targets) if row.entity is Entity.ASSIGNMENT]
+        if request.waits and left:
+            text = f"{left[0].label} has not stopped; the cluster stops it as soon as it can."
+            raise CommandError(f"{text}\n{amf.why(left[0].name)}", details={"changed": request.changed})
+        if targets[0].entity is Entity.UNIT:
+            return request.finish(f"{short_name(targets[0].of)} stays off {targets[0].label}.")
+        return request.finish(f"{service} is stopped." if service else "All services are stopped.")
+
+
+@click.command()
+@service_argument
+@waiting_options
+def restart(service: str, no_wait: bool, timeout: float) -> int:
+    """Restart a service where it runs. SERVICE/NODE restarts it on that node only."""
+    with connect() as amf:
+        rows = amf.entities()
+        targets = find_targets(rows, service)
+        units = [row.of for row in places_of(rows, targets) if row.entity is Entity.ASSIGNMENT]
+        if not units:
+            raise CommandError(f"{service} is not running; see `aisctl service why {service}`")
+        request = Request(amf, service, no_wait, timeout)
+        # The daemon restarts all copies for the name of one, so a single copy is addressed by its units.
+        copies = [row for row in rows if row.entity is Entity.INSTANCE and row.of == targets[0].of]
+        is_one_copy = targets[0] in copies and len(targets) < len(copies)
+        for name in units if is_one_copy else [targets[0].name]:
+            request.send(Operation.RESTART, name)
+        if targets[0].entity is Entity.UNIT:
+            return request.finish(f"{service} was restarted.")
+        return _finish_running(amf, request, targets)
+
+
+def _one_instance(rows: Sequence[Row], service: str) -> Row:
+    first, *more = found = find_service(rows, service)
+    if more:
+        raise CommandError(
+            f"{service} has several copies; name one of {', '.join(row.label for row in found)}"
+        )
+    return first
+
+
+@click.command()
+@service_argument
+@click.argument("node", required=False, shell_complete=complete_node)
+@waiting_options
+def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
+    """Move a service to NODE, or to its standby node.
+
+    This leaves no constraint behind: if that node fails, the service fails over as usual. Until then the move
+    overrules failback and prefer_apart. It is refused if a service that must run with this one cannot follow.
+    """
+    with connect() as amf:
+        rows = amf.entities()
+        instance = _one_instance(rows, service)
+        request = Request(amf, service, no_wait, timeout)
+        request.send(Operation.SI_SWAP, instance.name, "" if node is None else find_host(rows, node).name)
+        return _finish_running(amf, request, [instance])
+
+
+@click.command()
+@service_argument
+@waiting_options
+def clear(service: str, no_wait: bool, timeout: float) -> int:
+    """Clear a service's failures, so that it may run again on the nodes where it has failed.
+
+    Fix the cause first. SERVICE/NODE clears the failures on that node only.
+    """
+    with connect() as amf:
+        request = Request(amf, service, no_wait, timeout)
+        for row in find_targets(amf.entities(), service):
+            request.send(Operation.REPAIRED, row.name)
+        return request.finish(f"The failures of {service} are cleared." if request.changed else NO_FAILURE)
+
+
+@click.command()
+@service_argument
+@click.argument("node", shell_complete=complete_node)
+@click.option(
+    "--accept-data-loss", is_flag=True, help="Required: give up all writes that this replica lacks."
+)
+@output.yes_option
+@waiting_options
+def promote(service: str, node: str, accept_data_loss: bool, no_wait: bool, timeout: float) -> int:
+    """Promote the replica on NODE although it may be out of date. This can lose data.
+
+    Use it only if the node with the newest data will not return. It is refused while the service may be
+    active on another node. Afterwards, start the former primary only while the new one runs. For a planned
+    switchover, use `aisctl service move`, which loses nothing.
+    """
+    if not accept_data_loss:
+        text = "This can lose data, so it needs --accept-data-loss. `aisctl service move` loses none."
+        raise click.UsageError(text, click.get_current_context())
+    with connect() as amf:
+        rows = amf.entities()
+        instance, host = _one_instance(rows, service), find_host(rows, node)
+        output.confirm(f"Every write to {service} that {host.label} lacks will be lost. Promote it?")
+        request = Request(amf, service, no_wait, timeout)
+        request.send(Operation.PROMOTE_WITH_DATA_LOSS, instance.name, host.name)
+        return _finish_running(amf, request, [instance])

@@ -1,0 +1,186 @@
+"""`aisctl status`, and the tables that it shares with `service list` and `node list`."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import click
+
+from ..amf.status import ago
+from ..health import (
+    ClusterHealth,
+    DurableHealth,
+    Health,
+    HealthUnavailable,
+    NodeHealth,
+    ServiceHealth,
+    read_health,
+)
+from . import output
+
+if TYPE_CHECKING:
+    from rich.text import Text
+
+REFRESH: Final = 1.0
+"""Seconds between two updates of --watch."""
+
+STYLES: Final = {
+    "healthy": "green", "online": "green", "degraded": "yellow", "standby": "yellow", "maintenance": "yellow",
+    "failed": "bold red", "lost": "bold red", "off": "red", "unknown": "magenta", "stopped": "dim",
+}  # fmt: skip
+"""The colour of each state of a service or a node."""
+
+
+class Line(NamedTuple):
+    """A line of output. On a terminal, `state` gives it its colour."""
+
+    text: str
+    state: str = ""
+
+
+@click.command()
+@click.option(
+    "--watch", is_flag=True, help="Refresh every second. With --json, print a line for each change."
+)
+@output.json_option
+def status(watch: bool) -> int:
+    """Show the health of the cluster, its nodes and its services, as this node knows it.
+
+    A service is healthy, degraded, failed, stopped (on purpose) or unknown (from this node). One that is not
+    healthy comes first, with the reason and the next step. Never start a service by hand because its state is
+    unknown: it may be running on a node that this one cannot reach.
+
+    \b
+    Exit status:
+      0   every service is healthy, or stopped on purpose
+      1   degraded
+      2   a service has failed
+      3   unknown: this node has no quorum, or cannot tell the state of a service
+      69  the daemon is not running on this node
+    """
+    if watch:
+        return _watch()
+    health = read_health()
+    if output.wants_json():
+        output.result(health.as_json())
+    else:
+        print_lines(status_lines(health, time.time()))
+    return health.exit_status
+
+
+def status_lines(health: ClusterHealth, now: float) -> list[Line]:
+    """Return the whole status: headline, warnings, services and nodes."""
+    members = f"{sum(one.is_member for one in health.nodes)} of {len(health.nodes)} nodes"
+    head = f"{health.name}: {health.summary} ({members}, seen from {health.here})"
+    lines = [Line(output.cell(head), health.state.value)]
+    lines += [Line(output.cell(f"Warning: {warning}"), "degraded") for warning in health.warnings]
+    if health.quorate and health.durable.state.exit_status:
+        lines += advice_lines(health.durable)
+    return [*lines, Line(""), *service_lines(health.services, now), Line(""), *node_lines(health.nodes)]
+
+
+def service_lines(services: Sequence[ServiceHealth], now: float) -> list[Line]:
+    """Return the table of services, those that need attention first."""
+    if not services:
+        return [Line("No services are configured. See `aisctl config apply --help`.")]
+    ordered = sorted(services, key=lambda one: -one.state.severity)
+    rows = [
+        (
+            one.name,
+            one.state.value,
+            ",".join(one.active) or "-",
+            ",".join(one.standby) or "-",
+            ago(now - one.since) if one.since else "",
+        )
+        for one in ordered
+    ]
+    return list(_explained(("SERVICE", "STATE", "ACTIVE", "STANDBY", "SINCE"), rows, ordered))
+
+
+def node_lines(nodes: Sequence[NodeHealth]) -> list[Line]:
+    """Return the table of nodes."""
+    rows = [(one.name, one.state.value, str(one.nodeid)) for one in nodes]
+    return list(_explained(("NODE", "STATE", "ID"), rows, nodes)) if rows else []
+
+
+def _explained(
+    head: Sequence[str], rows: Sequence[Sequence[str]], subjects: Sequence[ServiceHealth | NodeHealth]
+) -> Iterator[Line]:
+    """Yield a table in which each row is followed by its reason and its next step."""
+    first, *rest = output.table(head, rows).split("\n")
+    yield Line(first)
+    for text, one in zip(rest, subjects, strict=True):
+        yield Line(text, one.state.value)
+        if one.state is not Health.HEALTHY:
+            yield from advice_lines(one, "    ")
+
+
+def advice_lines(subject: ServiceHealth | NodeHealth | DurableHealth, indent: str = "") -> Iterator[Line]:
+    """Yield the reason for a state and the next step, if there are any."""
+    if subject.reason:
+        yield Line(indent + output.cell(subject.reason))
+    if subject.next_step:
+        label = "Next step (can lose data)" if subject.may_lose_data else "Next step"
+        yield Line(f"{indent}{label}: {output.cell(subject.next_step)}")
+
+
+def print_lines(lines: Sequence[Line]) -> None:
+    """Print lines, in colour on a terminal. Scripts do not pay for the import of rich."""
+    if not sys.stdout.isatty():
+        print("\n".join(line.text for line in lines), flush=True)
+        return
+    from rich.console import Console
+
+    Console().print(_coloured(lines), soft_wrap=True)
+
+
+def _coloured(lines: Sequence[Line]) -> Text:
+    """Return the lines as rich text. Text.append() interprets no markup, so names and notes stay as is."""
+    from rich.text import Text
+
+    text = Text()
+    for number, line in enumerate(lines):
+        text.append("\n" * bool(number) + line.text, STYLES.get(line.state))
+    return text
+
+
+def _watch() -> int:
+    """Show the status until the operator interrupts. A daemon that goes away is a state to show."""
+    if output.wants_json() or not sys.stdout.isatty():
+        previous = None
+        for health in _readings():
+            document = {"error": health} if isinstance(health, str) else health.as_json()
+            if document != previous and output.wants_json():
+                print(json.dumps(document), flush=True)
+            elif document != previous:
+                print_lines([*_screen(health), Line("")])
+            previous = document
+        return output.OK
+    from rich.live import Live
+
+    with Live(screen=True, auto_refresh=False) as live:
+        for health in _readings():
+            live.update(_coloured(_screen(health)[: live.console.height]), refresh=True)
+    return output.OK
+
+
+def _screen(health: ClusterHealth | str) -> list[Line]:
+    clock = Line(time.strftime("%Y-%m-%d %H:%M:%S"))
+    if isinstance(health, str):
+        return [clock, Line(output.cell(health), "unknown")]
+    return [clock, *status_lines(health, time.time())]
+
+
+def _readings() -> Iterator[ClusterHealth | str]:
+    """Yield the health every REFRESH seconds, or why it cannot be read."""
+    while True:
+        try:
+            health: ClusterHealth | str = read_health()
+        except HealthUnavailable as error:
+            health = f"The state is unknown: {error}"
+        yield health
+        time.sleep(REFRESH)

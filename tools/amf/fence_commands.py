@@ -1,0 +1,84 @@
+"""Fence a node, and test the fence devices."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import count
+from typing import Final
+
+from aisexec.config import load
+from aisexec.config.fence_keys import fence_topology
+from aisexec.services.ledger.fence_topology import REQUEST_KEY, RequestState, Target
+from libais import amf_admin, cmap
+from libais.errors import CsException, NotExistError
+
+from .fence_test import DeviceTest, Outcome, check_devices
+
+POLL_INTERVAL: Final = 0.1
+
+TEST_HEAD: Final = ("NODE", "LEVEL", "DEVICE", "RESULT", "DETAIL")
+
+
+def fence(amf: amf_admin.Handle, node: str, timeout: float) -> str:
+    """Have the daemon fence a node, and wait for the result. Return why that has failed, or ""."""
+    with cmap.Handle() as values:
+        nodeid = next((one.nodeid for one in _listed(values) if node in (one.name, str(one.nodeid))), None)
+        if nodeid is None:
+            return f"there is no node {node} in the nodelist"
+        amf.order(amf_admin.Operation.FENCE, str(nodeid))
+        until = time.monotonic() + timeout
+        while (result := values.get_string(f"{REQUEST_KEY}{nodeid}")) == RequestState.RUNNING:
+            if time.monotonic() >= until:
+                return f"{node} is not fenced yet after {timeout:g} s (--timeout); the daemon keeps trying"
+            time.sleep(POLL_INTERVAL)
+    return "" if result == RequestState.FENCED else f"fencing {node} {result}"
+
+
+def fence_test(node: str | None) -> tuple[list[DeviceTest], str]:
+    """Test the devices of one node or of all. Return the results, and what is wrong or ""."""
+    loaded = load()
+    if loaded.errors:
+        return [], f"cannot use {loaded.path}: {loaded.errors[0]}"
+    topology, targets = fence_topology(loaded.values)
+    if not topology.is_configured:
+        return [], f"{loaded.path} has no fence device"
+    targets = [one for one in targets if node in (None, one.name, str(one.nodeid))]
+    if not targets:
+        return [], f"there is no node {node} in the nodelist"
+    try:
+        tests = check_devices(topology, targets, _members())
+    except ValueError as error:
+        return [], f"{error}; run `aisexec -t`"
+    failures = (Outcome.FAILED, Outcome.NO_DEVICE) if node else (Outcome.FAILED,)
+    failed = dict.fromkeys(one.node for one in tests if one.outcome in failures)
+    return tests, f"the test has failed for {', '.join(failed)}" if failed else ""
+
+
+def device_table(tests: Sequence[DeviceTest]) -> list[tuple[str, ...]]:
+    """Return the rows for TEST_HEAD."""
+    return [(one.node, str(one.level or ""), one.device, one.outcome.value, one.detail) for one in tests]
+
+
+def _listed(values: cmap.Handle) -> list[Target]:
+    """Return the nodes of the running daemon's nodelist."""
+    nodes = []
+    with suppress(NotExistError):
+        for prefix in (f"nodelist.node.{position}." for position in count()):
+            nodeid, name = values.get_uint32(prefix + "nodeid"), values.get_string(prefix + "ring0_addr")
+            with suppress(NotExistError):
+                name = values.get_string(prefix + "name")
+            nodes.append(Target(nodeid, name))
+    return nodes
+
+
+def _members() -> set[str]:
+    """Return the names of the members, or nothing if no daemon answers."""
+    names = set()
+    with suppress(CsException), cmap.Handle() as values:
+        for node in _listed(values):
+            with suppress(NotExistError):
+                if values.get_string(f"runtime.members.{node.nodeid}.status") == "joined":
+                    names.add(node.name)
+    return names

@@ -1,0 +1,68 @@
+"""Read the cluster's health from the local daemon. Commands, the status page and the metrics all use this."""
+
+from __future__ import annotations
+
+from aisexec.version import VERSION
+from aisexec_ipc.health import ClusterHealth as ClusterHealth
+from aisexec_ipc.health import DurableHealth as DurableHealth
+from aisexec_ipc.health import Health as Health
+from aisexec_ipc.health import NodeHealth as NodeHealth
+from aisexec_ipc.health import NodeState as NodeState
+from aisexec_ipc.health import Release as Release
+from aisexec_ipc.health import ServiceHealth as ServiceHealth
+from aisexec_ipc.health import abbreviate as abbreviate
+from libais import amf_admin
+from libais.errors import AccessError, CsException, InvalidParamError, LibraryError, TryAgainError
+
+BUSY_TIMEOUT = 2.0
+"""Seconds to retry while the daemon answers TRY_AGAIN."""
+
+
+class HealthUnavailable(Exception):
+    """The daemon has not reported the cluster's health. The message says why, and what to do."""
+
+
+class DaemonTooOld(HealthUnavailable):
+    """The running daemon is of a release without the health model."""
+
+
+def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -> ClusterHealth:
+    """Return the cluster's health as this node sees it. Raise HealthUnavailable.
+
+    A new connection is made unless `amf` is given. Without `services`, the result lists none.
+    """
+    try:
+        if amf is not None:
+            return amf.health(services=services)
+        with amf_admin.Handle() as own:
+            own.retry_for = BUSY_TIMEOUT  # set only now, because a daemon that is down is not worth a wait
+            return own.health(services=services)
+    except InvalidParamError:
+        raise DaemonTooOld(
+            f"the running daemon is older than this command ({VERSION}) and cannot report its health. Run"
+            " `systemctl restart corosync` to start the new version; until then, use `aisexec-amf status`"
+        ) from None
+    except AccessError:
+        raise HealthUnavailable(
+            "this user may not read the cluster's status. Run the command as root, or add the user to"
+            " `rights.look` in corosync.conf. If it is listed there, restart the daemon after the upgrade"
+        ) from None
+    except TryAgainError:
+        raise HealthUnavailable("the daemon is busy or is still starting; try again") from None
+    except CsException as error:
+        # The library's text for a missing daemon is advice for programmers.
+        detail = "" if isinstance(error, LibraryError) else f" ({error})"
+        raise HealthUnavailable(
+            f"the aisexec daemon is not running on this node, or does not answer{detail}. Services may be"
+            " running here or on other nodes, so do not start them by hand. See `systemctl status corosync`"
+        ) from None
+
+
+def takeover_delay(row: amf_admin.Row) -> str:
+    """Return how long the takeover in a row of `what_if` takes at most, or "" if no node takes over."""
+    if not row.nodeid:
+        return ""
+    seconds = f"{row.after / 1000:.1f} s"
+    if row.presence == Release.FENCE:
+        return f"{seconds} + fencing" if row.after else "fencing"
+    return seconds
