@@ -4,6 +4,7 @@
 # make test-long   the timing tests and long simulations, which `make test` leaves out
 # make test-matrix the remaining combinations of scenarios, transports, nodes and planted faults
 # make test-all    `make test`, `make test-long` and `make test-matrix`
+# make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
 # make coverage    line coverage, also as HTML in build/coverage/html
 # make lint        ruff and mypy --strict
 # make sim         ten thousand simulated clusters, and large rings (minutes)
@@ -14,7 +15,7 @@
 # make bench       compare throughput, latency and CPU use with corosync (root; half an hour)
 # make quorum      compare every quorum feature with corosync nodes and corosync-vqsim (root; hours)
 # make soak        check that a mixed ring stays stable on faulty links (root; an hour)
-# make neighbours  test with other corosync versions and update their table (root; minutes)
+# make neighbours  test mixed clusters with other corosync versions (root; minutes)
 # make drop-in     test with Pacemaker, pcs, crmsh and the Debian package (root; many minutes)
 # make libais      build the C library in libais/lib
 # make examples    build the example programs in build/examples
@@ -40,7 +41,7 @@ library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h liba
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
 .PHONY: demo quick test test-long test-matrix test-all coverage sim promises model fuzz sanitize bench quorum \
-	libais examples lint drop-in soak neighbours install uninstall deb rpm wheels clean
+	test-vm libais examples lint drop-in soak neighbours install uninstall deb rpm wheels clean
 
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
@@ -66,6 +67,13 @@ test-matrix: bootstrap-test $(VENV)/.stamp $(library)
 test-all: test
 	@$(MAKE) --no-print-directory test-long
 	@$(MAKE) --no-print-directory test-matrix
+
+# Arguments for pytest, as in: make test-vm VM="tests/vm/test_lab.py -x"
+VM ?= tests/vm
+
+test-vm: bootstrap-vm bootstrap-deb $(VENV)/.stamp
+	@$(bin)/python -m tests.vm.image
+	@$(bin)/python -m pytest $(VM)
 
 # Only the test processes are traced. Tests with real nodes would add nothing, so they are left out.
 coverage: bootstrap-lint $(VENV)/.stamp $(library)
@@ -157,7 +165,7 @@ soak: bootstrap-test $(VENV)/.stamp
 	$(bin)/python -m tests.soak --minutes $(MINUTES) --mix $(MIX) --mode $(MODE)
 
 neighbours: bootstrap-test $(VENV)/.stamp
-	$(bin)/python -m tests.drop_in.neighbours docs/operating/moving-from-corosync.md
+	$(bin)/python -m tests.drop_in.neighbours
 
 # Packages are built from a copy, so that they contain no build products of this checkout and leave none.
 copy_sources = tar -c --exclude='*.so' --exclude='_*.c' --exclude=__pycache__ --exclude=.venv \
@@ -182,8 +190,8 @@ wheels: bootstrap-lint
 	@tools/wheel
 	@ls dist/*.whl
 
-.PHONY: bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm
-bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm: bootstrap-%:
+.PHONY: bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm bootstrap-vm
+bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm bootstrap-vm: bootstrap-%:
 	@PYTHON=$(PYTHON) tools/bootstrap $*
 
 # The editable installation builds the compiled modules in place. It is repeated if a module is missing or
