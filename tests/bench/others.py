@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from tests.bench import jobs
 from tests.bench.durable import (
     ETCD,
     NICE,
@@ -34,6 +35,7 @@ from tests.bench.durable import (
     etcd_gateway,
     etcd_program,
 )
+from tests.bench.jobs import ANSWER_TIME, NATS_PORT, REDIS_PORT
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tools.bench.figures import BenchError
@@ -45,9 +47,9 @@ SIZE = 100
 QUEUE = "bench"
 BATCH = 100
 """Maximum number of messages that a reader fetches at once."""
-REDIS_PORT, NATS_PORT, NATS_PEER_PORT = 6379, 4222, 6222
-ANSWER_TIME = 5.0
-"""Request timeout in seconds. NATS does not respond until it has elected a leader."""
+JOBS = ((1, 1), (1, BATCH), (4, 1), (4, BATCH))
+"""The number of workers and the size of the batches in each measurement of acknowledged jobs."""
+NATS_PEER_PORT = 6222
 LEASE = 10
 """Expiry of a Redis lock in seconds."""
 UNITS = {
@@ -127,6 +129,14 @@ def measure(on: Command, kind: str, seconds: float) -> Iterator[tuple[str, dict[
         if senders > 1:
             figures["slowest"] = slowest
         yield f"a queue, {senders} sender{'s' * (senders > 1)}", figures
+    for point, (workers, batch) in enumerate(JOBS if kind != ETCD else ()):
+        roles = [("put", point, 1), *(("work", point, NODES - number % NODES) for number in range(workers))]
+        _, *found = _together(on, kind, seconds, roles)
+        how = f"in batches of {batch}" if batch > 1 else "one at a time"
+        yield (
+            f"acknowledged jobs, {workers} worker{'s' * (workers > 1)}, {how}",
+            {"rate": sum(each["count"] for each in found) / seconds},
+        )
     for lockers in LOCKERS if kind != NATS else ():
         roles = [("lock", number, number % NODES + 1) for number in range(lockers)]
         found = _together(on, kind, seconds, roles)
@@ -185,8 +195,22 @@ def read(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]
     return {"count": count, "age": 1000 * statistics.median(ages)}
 
 
-def lock(act: Callable[[], object], seconds: float) -> dict[str, float]:
-    """Lock and unlock repeatedly for `seconds`, and return the count."""
+def put(act: Callable[[Sequence[bytes]], object], batch: int, seconds: float) -> dict[str, float]:
+    """Send jobs in batches for `seconds`, and return their count."""
+    some = [bytes(SIZE)] * batch
+    return {"count": batch * repeat(lambda: act(some), seconds)["count"]}
+
+
+def work(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]:
+    """Take and acknowledge jobs for `seconds`, and return their count."""
+    count, end = 0, time.monotonic() + seconds
+    while time.monotonic() < end:
+        count += len(act())
+    return {"count": count}
+
+
+def repeat(act: Callable[[], object], seconds: float) -> dict[str, float]:
+    """Repeat a call for `seconds`, and return the count."""
     count, end = 0, time.monotonic() + seconds
     while time.monotonic() < end:
         act()
@@ -278,16 +302,20 @@ def _of_etcd(_: str, name: str, address: str, __: contextlib.ExitStack) -> Calla
 
 
 CLIENTS = {OURS: _own, REDIS: _of_redis, NATS: _of_nats, ETCD: _of_etcd}
-ROLES: dict[str, Callable[..., dict[str, float]]] = {"send": send, "read": read, "lock": lock}
+JOB_CLIENTS = {OURS: jobs.of_aisexec, REDIS: jobs.of_redis, NATS: jobs.of_nats}
+ROLES: dict[str, Callable[..., dict[str, float]]] = {"send": send, "read": read, "lock": repeat, "work": work}
 
 
 def client(role: str, kind: str, number: int, seconds: float, address: str = "") -> dict[str, float]:
     """Connect, wait for the start signal, run the role and return its figures."""
     with contextlib.ExitStack() as stack:
-        act = CLIENTS[kind](role, f"lock{number}", address, stack)
+        if role in ("put", "work"):
+            act = JOB_CLIENTS[kind](role, f"jobs{number}", JOBS[number][1], address, stack)
+        else:
+            act = CLIENTS[kind](role, f"lock{number}", address, stack)
         print(flush=True)
         sys.stdin.readline()
-        return ROLES[role](act, seconds)
+        return put(act, JOBS[number][1], seconds) if role == "put" else ROLES[role](act, seconds)
 
 
 if __name__ == "__main__":

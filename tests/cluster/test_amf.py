@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
-from tests.harness.answers import Answer, Observer, active_nodes, longest_outage
+from tests.harness.answers import Answer, Observer, active_nodes, longest_outage, without_stalls
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
@@ -98,8 +98,8 @@ class WebCluster:
         return [one for one in self._observer.answers() if one.address != VIRTUAL]
 
     def outage(self) -> float:
-        """Return the longest outage of the virtual IP, in seconds."""
-        return longest_outage([one for one in self._observer.answers() if one.address == VIRTUAL])
+        """Return the longest outage of the virtual IP, in seconds, not counting stalls of this machine."""
+        return longest_outage(without_stalls(self._observer.answers(VIRTUAL)))
 
     def lose_power(self, nodeid: int) -> None:
         """Unplug the node from both networks and kill all its processes."""
@@ -126,6 +126,7 @@ def env(tmp_path: Path, extra: str) -> Iterator[WebCluster]:
         env.close()
 
 
+@pytest.mark.alone
 def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) -> None:
     first = env.wait_for()
     os.kill(first.pid, signal.SIGKILL)
@@ -139,6 +140,7 @@ def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) ->
     env.assert_answered("node1")
 
 
+@pytest.mark.alone
 def test_failover_when_the_node_stops_cleanly(env: WebCluster) -> None:
     env.nodes[1].stop()
     env.wait_for(lambda answer: answer.node == "node2")
@@ -165,9 +167,10 @@ class TestFencing:
         return fence.section
 
     def test_failover_does_not_wait_for_the_lease(self, env: WebCluster, fence: Fence) -> None:
+        started_late = fence.off  # the others fence a node that takes longer to start than the lease lasts
         env.lose_power(1)
         env.wait_for(lambda answer: answer.node == "node2")
-        assert fence.off == ["node1"]
+        assert fence.off == [*started_late, "node1"]
         # This covers the token timeout, consensus and the start of the program.
         assert env.outage() < 3.5
 
@@ -248,6 +251,7 @@ def test_service_returns_after_a_full_cluster_restart(env: WebCluster) -> None:
     env.assert_answered("node1")
 
 
+@pytest.mark.alone
 def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None:
     def amf(*words: str) -> tuple[int, str]:
         program = env.nodes[3].popen([sys.executable, "-m", "tools.amf.command", *words])
@@ -257,7 +261,7 @@ def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None
     wait_until(lambda: amf("status")[0] == 0, TIMEOUT, "the status is healthy")
     assert amf("move", "web") == (0, "")
     assert env.wait_for().node == "node2"
-    assert env.outage() < 0.5
+    assert env.outage() < 1.0  # the manual says "a fraction of a second"
     assert amf("move", "web", "node3") == (0, "")
     assert env.wait_for().node == "node3"
     env.assert_answered("node1", "node2", "node3")

@@ -30,7 +30,9 @@ TIMEOUT = 40.0
 SERVICE = """
 service db {
     agent = ocf:heartbeat:Filesystem device=DEVICE directory=PLACE fstype=ext4
+    stop = 6s
     agent = ocf:heartbeat:Dummy state=PLACE/state
+    stop = 3s
     every = 200ms
     nodes = node1 node2 node3
 }

@@ -243,10 +243,12 @@ class TestTheManual:
         return textwrap.dedent(described)
 
     def test_c_example_is_active_on_one_node_and_standby_on_the_other(self, amf: AmfCluster) -> None:
+        outputs = []
+
         def roles() -> list[tuple[str, str]]:
             asked = amf.cluster[1].popen([sys.executable, "-m", "tools.amf.command", "status"])
-            output, _ = asked.communicate()
-            return [] if asked.returncode else re.findall(r"(node\d) +(active|standby)", output)
+            outputs.append(asked.communicate()[0])
+            return re.findall(r"(node\d) +(active|standby)", outputs[-1])
 
-        found = wait_until(roles, TIMEOUT, lambda: amf.cluster[1].log.text(0)[-3000:])
-        assert found == [("node1", "active"), ("node2", "standby")]
+        expected = [("node1", "active"), ("node2", "standby")]
+        assert wait_until(lambda: roles() == expected, TIMEOUT, lambda: outputs[-1])

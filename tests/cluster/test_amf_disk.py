@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
 
@@ -51,7 +52,7 @@ class ServiceCluster:
         """Return the sequence of nodes that wrote to the disk, read where it is mounted."""
         for node in self.cluster.nodes.values():
             log = Path(f"/proc/{node.pid}/root{self.place}/log") if node.running else self.place / "log"
-            if log.exists():
+            with suppress(FileNotFoundError):  # the node may unmount the disk at any moment
                 return [name for name, _ in groupby(log.read_text().split())]
         return []
 

@@ -11,6 +11,7 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 
 AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Stateful")
@@ -23,6 +24,7 @@ SERVICE = """
 service db {
     agent = ocf:pacemaker:Stateful state=/run/state envfile=/run/environment
     every = 500ms
+    stop = 4s
     standby = all
 }
 """
@@ -37,7 +39,10 @@ class ServiceCluster:
     def file(self, nodeid: int, name: str) -> str:
         """Return the content of a file in the node's /run, or "" if it does not exist."""
         file = Path(f"/proc/{self.cluster.nodes[nodeid].pid}/root/run/{name}")
-        return file.read_text().strip() if file.exists() else ""
+        try:
+            return file.read_text().strip()
+        except FileNotFoundError:
+            return ""
 
     def states(self) -> dict[int, str]:
         """Return the role that the agent has recorded on each running node."""
@@ -72,3 +77,35 @@ def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
     env.wait_for(1, 3)
     notified = "OCF_RESKEY_CRM_meta_notify_type=post"
     wait_until(lambda: notified in env.file(1, "environment"), TIMEOUT, env.logs)
+
+
+def test_isolated_primary_is_demoted_although_its_agent_refuses_to_stop_it(env: ServiceCluster) -> None:
+    env.wait_for(1, 2, 3)
+    env.cluster.network.unplug(1)
+    wait_until(lambda: env.states().get(2) == "Promoted", TIMEOUT, env.logs)
+    wait_until(lambda: 1 not in env.states(), TIMEOUT, env.logs)
+
+
+def test_stale_replica_is_promoted_only_with_the_flag(tmp_path: Path) -> None:
+    need("aa")
+    with Cluster("aa", tmp_path, Settings(totem={"token": 1000}, quorum={"two_node": 1})) as cluster:
+        first, second = cluster.nodes.values()
+        for node in (first, second):
+            (node.directory / "amf.conf").write_text(SERVICE)
+
+        def amf(*words: str) -> str:
+            command = [sys.executable, "-m", "tools.amf.command", *words]
+            return str(second.popen(command).communicate(timeout=TIMEOUT)[0])
+
+        cluster.start()
+        wait_until(lambda: "db on node1: active" in second.log.text(0), TIMEOUT, second.log.text)
+        lose_power(cluster, first)
+        wait_until(lambda: "aisctl node confirm-off node1" in amf("why", "db"), TIMEOUT, second.log.text)
+        amf("gone", "node1")
+        why = amf("why", "db")
+        assert "node1 may have newer data" in why
+        assert "aisctl service promote db node2 --accept-data-loss" in why
+        amf("promote", "db", "node2")
+        assert "db on node2: active" not in second.log.text(0)
+        amf("promote", "db", "node2", "--accept-data-loss")
+        wait_until(lambda: "db on node2: active" in second.log.text(0), TIMEOUT, second.log.text)

@@ -16,7 +16,6 @@ from tests.harness.disk import can_mount, made_disk
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
 from tests.harness.wait import wait_until
-from tools.state import NOT_WAITING
 
 pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
 
@@ -61,4 +60,4 @@ def test_full_disk_blocks_only_durable_changes(node: Node) -> None:
         writer.join(TIMEOUT)
         assert not writer.is_alive()
         assert (len(durable["a"]), other["a"]) == (len(MEGABYTE) - WRITES + 1, b"1")
-        assert state(node) == (0, f"{NOT_WAITING}\n")
+        assert state(node) == (0, "Durable state is available.\n")

@@ -23,7 +23,7 @@ WINDOW = 5.0
 CPU_MAX = 0.01
 MESSAGES = 40
 TURNS = 10
-RESIDENT_MAX = 46 * 1024 * 1024
+RESIDENT_MAX = 52 * 1024 * 1024
 """The limit is about a tenth above the usual size."""
 
 

@@ -40,6 +40,11 @@ crm_master -l reboot -v 1000
 crm_master -G
 crm_master -Q -G
 crm_master -D
+crm_master --lifetime forever --quiet --update 1001
+crm_master --lifetime forever --quiet --get-value --node node1
+crm_master --lifetime forever --delete-attr
+attrd_updater --private --lifetime reboot --name lsn --update 1
+attrd_updater --private --lifetime reboot --name lsn --query
 attrd_updater -n "a b" -U "<&>" -d 5
 attrd_updater -n "a b" -Q
 attrd_updater -n "a b" -Q -N node1

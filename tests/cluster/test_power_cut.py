@@ -16,7 +16,6 @@ from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
 from tests.harness.wait import wait_until
-from tools.state import NOT_WAITING
 
 WRITTEN = 20
 """Minimum number of writes of each client before the nodes are killed."""
@@ -67,16 +66,16 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     wait_until(lambda: text in partner.log.text(partner.started_at), TIMEOUT, "durable state is waiting")
     with connect(partner, retry_for=0) as handle, pytest.raises(TryAgainError):
         handle.mapping(NAME)
-    assert state(partner) == (1, f"{text}.\nIf that data is permanently lost, run: aisexec-state go-on\n")
+    assert state(partner) == (1, f"{text}.\nIf that data is permanently lost, run: aisctl state go-on\n")
     alone.start()
     assert check({"total": writer.acknowledged}, partner)
-    assert state(partner) == (0, f"{NOT_WAITING}\n")
+    assert state(partner) == (0, "Durable state is available.\n")
 
     alone.stop()
     check({"total": writer.acknowledged}, partner)
     partner.kill()
     alone.start()
-    wait_until(lambda: state(alone)[0] == 1, TIMEOUT, "durable state is waiting")
+    wait_until(lambda: "is waiting" in state(alone)[1], TIMEOUT, "durable state is waiting")
     assert "may be stale: this node is waiting for node 2" in run(alone, "backup", tmp_path / "backup")
     assert state(alone, "go-on") == (0, "Durable state resumed without node 2.\n")
     assert check({"total": writer.acknowledged}, alone)

@@ -59,7 +59,8 @@ def assert_keeps_running(env: WebCluster, job: Path) -> None:
     env.wait_for(lambda answer: answer.asked > lost + PAST_THE_LEASE)
     assert env.outage() < 0.5, env.logs()
     env.assert_answered("node1")
-    assert time.time() - written(job) < 1, env.logs()
+    last = written(job)
+    wait_until(lambda: written(job) > last, TIMEOUT, env.logs)
 
 
 def amf(node: Node, *words: str) -> None:

@@ -171,6 +171,18 @@ def all_are(mappings: Sequence[ckpt.Mapping], expected: Mapping[str, bytes]) -> 
     return all(dict(mapping) == expected for mapping in mappings)
 
 
+def has_work_queues_only_if(node: Node, is_upgraded: bool) -> bool:
+    """Return True if the node refuses a work queue while the cluster is mixed, or serves one afterwards."""
+    with inside(node), msg.Handle(retry_for=TIMEOUT) as service:
+        try:
+            queue = service.work_queue("work")
+        except errors.NotSupportedError:
+            return not is_upgraded
+        assert is_upgraded
+        queue.put(b"job")
+        return queue.get(TIMEOUT).data == b"job"
+
+
 def check_cron_job(cluster: Cluster, done: Path) -> None:
     """Check that a cron job which is started on all nodes runs exactly once."""
     job = ["run", "--no-wait", done.name, "--", "sh", "-c", f"echo done >>{done}"]
@@ -220,6 +232,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         cluster.start()
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
+        wait_until(partial(has_work_queues_only_if, cluster[nodeid], nodeid == 3), TIMEOUT, "work queues")
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():

@@ -1,6 +1,6 @@
-"""Tests aisexec in mixed clusters with corosync, and updates the compatibility table in the manual.
+"""Tests aisexec in mixed clusters with corosync, and prints the results for docs/operating/software.md.
 
-    make neighbours        or: python -m tests.drop_in.neighbours docs/operating/moving-from-corosync.md
+    make neighbours        or: python -m tests.drop_in.neighbours
 
 It uses Debian's corosync, and the development branch if AISEXEC_COROSYNC_NEXT is set (see
 `tests.harness.next_corosync`). In each cluster, all nodes send messages of 1 byte to 1 MB concurrently, and
@@ -9,7 +9,6 @@ one node is killed and restarted. It needs root.
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 import tempfile
@@ -22,9 +21,6 @@ from tests.harness import next_corosync, scenarios
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
 from tests.harness.needs import missing
-
-BEGIN = "<!-- neighbours: begin -->"
-END = "<!-- neighbours: end -->"
 
 
 class Ring(NamedTuple):
@@ -95,11 +91,9 @@ def rows() -> Iterator[str]:
 
 
 def main() -> int:
-    """Replace the table between the markers in the file named on the command line. Return 1 on a failure."""
-    path = Path(sys.argv[1])
+    """Print the table. Return 1 on a failure."""
     table = "\n".join(rows())
-    text = f"{BEGIN}\nTested with aisexec {VERSION}:\n\n{table}\n{END}"
-    path.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: text, path.read_text("utf-8"), flags=re.S), "utf-8")
+    print(f"Tested with aisexec {VERSION}:\n\n{table}")
     return "| fails |" in table
 
 

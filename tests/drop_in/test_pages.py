@@ -26,7 +26,10 @@ THREE = "Nodes:            3"
 YES = "y\n"
 
 ELSEWHERE = {
+    "coming-from-keepalived": "tests/drop_in/test_keepalived.py",
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
+    "drbd": "tests/vm/test_drbd.py",
+    "gfs2": "tests/vm/test_gfs2.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py",
@@ -57,13 +60,11 @@ def test_installation(site: Site) -> None:
     page = Page("installation", site)
     page.type_at_once("apt-get install ./aisexec", SERVERS, keys=YES)
 
-    on(site, "alpha", "cp /etc/corosync/corosync.conf.example /etc/corosync/corosync.conf")
-    on(site, "alpha", "sed -i 's/node1/alpha/; s/node2/beta/; s/node3/gamma/' /etc/corosync/corosync.conf")
-    page.type("corosync-keygen", "alpha")
-    on(site, "alpha", "scp -p /etc/corosync/corosync.conf /etc/corosync/authkey gamma:/etc/corosync/")
-    page.type("scp -p", "alpha")
-    page.type("aisexec -t", SERVERS)
-    page.type("systemctl enable --now corosync", SERVERS)
+    page.type_with("aisctl init", "alpha", {"192.0.2.2": "192.0.2.2 gamma=192.0.2.3 --name example"})
+    setup = Page("setup", site)
+    setup.type("scp -p", "alpha")
+    setup.type_with("scp -p", "alpha", {"192.0.2.2": "192.0.2.3"})
+    setup.type("systemctl enable --now corosync", SERVERS)
     page.type("corosync-quorumtool", SERVERS, see=THREE)
     page.type("aisexec-top", "alpha", never_exits=True)
 
@@ -102,7 +103,7 @@ def test_status_commands(site: Site) -> None:
 
     page = Page("programming/queues", site)
     page.skip("cc ", "is run by test_c_examples_compile")
-    page.type("aisexec-msg", "alpha")
+    page.type("aisctl queue list", "alpha")
     page.end()
 
     page = Page("quorum", site)
@@ -165,7 +166,7 @@ def test_backup(site: Site) -> None:
     page.type("systemctl restart corosync", "gamma")
     page.type("corosync-quorumtool", SERVERS, see=THREE)
     for command in ("backup", "restore", "list", "show", "show"):
-        page.skip(f"aisexec-state {command}", "needs durable state: tests/cluster/test_stored_state.py")
+        page.skip(f"aisctl state {command}", "needs durable state: tests/cluster/test_stored_state.py")
     page.end()
 
 
@@ -176,20 +177,23 @@ def test_services(site: Site) -> None:
     page = Page("amf", site)
     page.type("aisexec -t", SERVERS)
     page.type("corosync-cfgtool -R", "alpha")
-    page.type("aisexec-amf", "gamma", see="alpha  active")
-    page.type("aisexec-amf move web beta", "gamma")
-    for command in ("aisexec-amf why web", "aisexec-amf history web", "aisexec-amf show web"):
-        page.type(command, "gamma", see="beta")
-    page.type("aisexec-amf what-if alpha", "gamma")
+    page.type("aisctl status", "gamma", see="healthy  alpha")
+    page.type("aisctl service move web beta", "gamma")
+    page.type("aisctl service why web", "gamma", see="beta")
+    page.end()
+
+    page = Page("aisctl", site)
+    for command in ("aisctl service history web", "aisctl node what-if alpha", "aisctl report"):
+        page.type(command, "gamma")
     page.end()
 
     page = Page("rehearsing", site)
-    page.type("aisexec-rehearse", "alpha", see="scenarios simulated")
+    page.type("aisctl rehearse", "alpha", see="scenarios simulated")
     page.end()
 
     page = Page("programming/locks", site)
     assert not page.left  # its only command is a crontab line
-    on(site, "alpha", "aisexec-lck run --no-wait nightly-report -- true")
+    on(site, "alpha", "aisctl lock run --no-wait nightly-report -- true")
 
 
 def test_c_examples_compile(site: Site) -> None:
@@ -246,18 +250,18 @@ def test_two_servers(site: Site) -> None:
     for name in ("alpha", "beta"):
         site.machines[name].path("/etc/corosync/amf.conf").write_text(SLEEPER)
     page.type("systemctl enable --now corosync", "alpha beta")
-    page.type("aisexec-amf move db beta", "alpha")
-    page.type("aisexec-amf why db", "alpha", see="beta")
+    page.type("aisctl service move db beta", "alpha")
+    page.type("aisctl service why db", "alpha", see="beta")
     page.type("systemctl restart corosync", "beta")
-    page.type("aisexec-amf maintenance on", "alpha")
-    on(site, "alpha", "aisexec-amf maintenance off")
+    page.type("aisctl maintenance on", "alpha")
+    on(site, "alpha", "aisctl maintenance off")
 
     for name in ("alpha", "beta"):
         site.machines[name].cut_power()
     site.machines["beta"].boot()
-    page.type("aisexec-amf why db", "beta", see="alpha")
-    page.type("aisexec-amf gone alpha", "beta")
-    Page("amf", site).type("aisexec-amf", "beta", see="beta  active")
+    page.type("aisctl service why db", "beta", see="alpha")
+    page.type_with("aisctl node confirm-off alpha", "beta", {"alpha": "alpha --yes"})
+    on(site, "beta", "until aisctl service list | grep -q 'degraded *beta'; do sleep 1; done")
     page.end()
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -91,7 +92,7 @@ class Replicas:
         """Return true if the status shows a standby that is synchronised with the primary."""
         node = next(iter(self.cluster.nodes.values()))
         shown, _ = node.popen([sys.executable, "-m", "tools.amf.command"]).communicate(timeout=TIMEOUT)
-        standbys = [line for line in shown.splitlines() if "standby" in line and "to be" not in line]
+        standbys = [line for line in shown.splitlines() if re.search(r"\d +standby ", line)]
         return any("cannot take over" not in line for line in standbys)
 
     def logs(self) -> str:
@@ -118,7 +119,7 @@ def test_the_newest_replica_takes_over_and_nothing_is_lost(directory: Path, mix:
         cluster.start()
 
         def wait_served() -> None:
-            wait_until(writer.write, 2 * TIMEOUT, lambda: f"the database answers\n{env.logs()}")
+            wait_until(writer.write, 3 * TIMEOUT, lambda: f"the database answers\n{env.logs()}")
 
         wait_until(lambda: writer.ask("create table numbers (n int)") is not None, 2 * TIMEOUT, env.logs)
         outages = []
@@ -137,6 +138,63 @@ def test_the_newest_replica_takes_over_and_nothing_is_lost(directory: Path, mix:
         found = writer.ask("select n from numbers")
         assert found is not None
         assert set(writer.acknowledged) <= set(map(int, found.split())), env.logs()
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("order", ["rprp", "rppr", "prrp", "prpr", "rrpp", "pprr", "accepted"])
+def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None:
+    """Each letter switches the first primary or replica off or on. The operator follows `why`."""
+    need("aa")
+    settings = Settings(totem={"token": 1000}, quorum={"two_node": 1}, extra=Fence(directory).section)
+    env = Replicas("aa", directory, settings)
+    with env.cluster as cluster:
+        writer = Writer(cluster.network.add_host(9))
+        cluster.start()
+        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, 2 * TIMEOUT, env.logs)
+        wait_until(env.can_take_over, 2 * TIMEOUT, env.logs)
+        primary = primary_of(cluster)
+        replica = next(node for node in cluster.nodes.values() if node is not primary)
+
+        def is_served_or_refused() -> bool:
+            running = [node for node in cluster.nodes.values() if node.running]
+            why = "".join(amf(node, "why", "db") for node in running)
+            if len(running) == 1 and (
+                advice := re.search(r"aisctl node confirm-off (\w+)", why)
+            ):
+                amf(running[0], "gone", "--no-wait", advice[1])
+            return not running or writer.write() or (len(running) == 1 and "--accept-data-loss" in why)
+
+        for letter in "rpr" if order == "accepted" else order:
+            node = primary if letter == "p" else replica
+            (lose_power if node.running else switch_on)(cluster, node)
+            wait_until(is_served_or_refused, 3 * TIMEOUT, env.logs)
+            if all(one.running for one in cluster.nodes.values()):
+                wait_until(env.can_take_over, 3 * TIMEOUT, env.logs)
+        if order != "accepted":
+            assert len(writer.acknowledged) >= 2
+            assert not writer.lost(), env.logs()
+            return
+        amf(replica, "promote", "db", f"node{replica.nodeid}", "--accept-data-loss")
+        wait_until(writer.write, TIMEOUT, env.logs)
+        (lost,) = writer.lost()
+        switch_on(cluster, primary)
+        wait_until(env.can_take_over, 3 * TIMEOUT, env.logs)
+        (saved,) = (primary.directory / "disk").glob("data.saved-*")
+        server = *AS_POSTGRES, str(PROGRAMS / "postgres"), "--single", "-D", str(saved)
+        (saved / "postgresql.conf").write_text("")
+        (saved / "postmaster.pid").unlink(missing_ok=True)
+        rows = subprocess.run(
+            server, input="select n from numbers\n", capture_output=True, text=True, timeout=60
+        )
+        assert f'n = "{lost}"' in rows.stdout, rows.stderr
+
+
+def amf(node: Node, *words: str) -> str:
+    """Return the output of aisexec-amf."""
+    shown, _ = node.popen([sys.executable, "-m", "tools.amf.command", *words]).communicate(
+        timeout=2 * TIMEOUT
+    )
+    return str(shown)
 
 
 def primary_of(cluster: Cluster) -> Node:

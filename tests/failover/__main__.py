@@ -1,16 +1,19 @@
-"""Measures the outages of a two-node cluster under aisexec and under Pacemaker.
+"""Measures the outages of a cluster under aisexec, under Pacemaker and under keepalived.
 
     python -m tests.failover beside-pacemaker [ROW...]    a table of failures and admin actions
     python -m tests.failover replicas [ROW...]            the same for PostgreSQL with a replica
     python -m tests.failover database --count 100         repeated failovers of a database
+    python -m tests.failover beside-keepalived            a virtual IP on three nodes with the fast profile
+    python -m tests.failover under-load                   the fast profile for 30 minutes of full CPU load
 
-It needs root and Debian's corosync, pacemaker and resource-agents, and postgresql for the databases.
+It needs root and Debian's corosync, pacemaker and resource-agents, and postgresql or keepalived where used.
 """
 
 from __future__ import annotations
 
 import argparse
 import shutil
+import statistics
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -18,20 +21,39 @@ from pathlib import Path
 
 from tests.drop_in.needs import missing
 from tests.failover.database import fail_over
+from tests.failover.load import run_under_load
 from tests.failover.pair import RECOVERY_TIMEOUT, Ours, Pacemakers, Pair
 from tests.failover.replicas import ROWS as OF_REPLICAS
 from tests.failover.replicas import OurReplicas, PacemakerReplicas
 from tests.failover.rows import ROWS, Row
+from tests.failover.trio import KeepalivedTrio, OurTrio
 
 PLACE = Path("/tmp/aisexec-failover")
 """The working directory, which the user postgres must be able to access."""
 
 
+def emptied(place: Path) -> Path:
+    """Create the directory, replacing any old one, and return it."""
+    shutil.rmtree(place, ignore_errors=True)
+    place.mkdir()
+    return place
+
+
+def beside_keepalived(rounds: int) -> None:
+    """Print the outages that a power loss causes under each manager, which take turns."""
+    kinds = {"aisexec": OurTrio, "keepalived": KeepalivedTrio}
+    outages: dict[str, list[float]] = {name: [] for name in kinds}
+    for _ in range(rounds):
+        for name, kind in kinds.items():
+            with kind.running(emptied(PLACE.with_suffix(".trio"))) as trio:
+                outages[name].append(trio.outage_of_power_loss())
+    for name, times in outages.items():
+        print(f"{name}: median {statistics.median(times):.2f} s of", *(f"{one:.2f}" for one in times))
+
+
 def seconds_without(kind: type[Pair], row: Row) -> str:
     """Run one row on a new pair of nodes, and return the outage as a table cell."""
-    shutil.rmtree(PLACE, ignore_errors=True)
-    PLACE.mkdir()
-    with kind(PLACE) as pair:
+    with kind(emptied(PLACE)) as pair:
         began = time.monotonic()
         row.happens(pair)
         outage = pair.outage(began)
@@ -64,13 +86,22 @@ def main(argv: Sequence[str] | None = None) -> int:
     database = commands.add_parser("database")
     database.add_argument("--count", type=int, default=100)
     database.add_argument("--seconds", type=float, default=float("inf"), help="stop after this time")
+    commands.add_parser("beside-keepalived").add_argument("--rounds", type=int, default=5)
+    load = commands.add_parser("under-load")
+    load.add_argument("--seconds", type=float, default=1800.0, help="the duration (default: 1800)")
+    load.add_argument("--nice", type=int, default=0, help="the nice value of the load (default: 0)")
     arguments = parser.parse_args(argv)
     if reason := missing("pacemaker", "sa"):
         parser.error(reason)
+    if arguments.command == "under-load":
+        return run_under_load(emptied(PLACE.with_suffix(".load")), arguments.seconds, arguments.nice)
+    if arguments.command == "beside-keepalived":
+        if shutil.which("keepalived") is None:
+            parser.error("needs packages: keepalived")
+        beside_keepalived(arguments.rounds)
+        return 0
     if arguments.command == "database":
-        shutil.rmtree(PLACE, ignore_errors=True)
-        PLACE.mkdir()
-        return fail_over(PLACE, arguments.count, arguments.seconds)
+        return fail_over(emptied(PLACE), arguments.count, arguments.seconds)
     rows, *kinds = tables[arguments.command]
     if unknown := set(arguments.rows) - {row.name for row in rows}:
         parser.error(f"no such row: {' '.join(sorted(unknown))}")

@@ -71,7 +71,7 @@ def fail_over(directory: Path, count: int, seconds: float) -> int:
         wait_until(lambda: writer.ask("create table numbers (n int)") is not None, RECOVERY_TIMEOUT, "table")
         failures = itertools.cycle(
             {
-                "loses power": pair.lose_power,
+                "loses power": pair.crash,
                 "loses its daemon": lambda node: node.kill(),
             }.items()
         )

@@ -19,7 +19,7 @@ cd PLACE || exit 1
 case $action in
 metadata) exec cat metadata ;;
 monitor | list) exit 0 ;;
-status) [ -e "$plug.off" ] && exit 2; exit 0 ;;
+status) [ -e fails ] && exit 1; [ -e "$plug.off" ] && exit 2; exit 0 ;;
 on) exit 0 ;;
 esac
 [ -e fails ] && exit 1
@@ -94,8 +94,12 @@ class Outlets:
         return self.directory / f"{name}.{what}"
 
     def switched_off(self, name: str) -> bool:
-        """Return true if the agent has fenced the machine."""
+        """Return true if the agent reports that the machine is off."""
         return self._file(name, "off").exists()
+
+    def report_off(self, name: str) -> None:
+        """Make the agent's status action report that the machine is off."""
+        self._file(name, "off").touch()
 
     def switch_on(self, name: str) -> None:
         """Clear the machine's fenced state before it boots."""

@@ -151,7 +151,12 @@ class Pair(ABC):
     # Faults.
 
     def lose_power(self, node: ClusterNode) -> None:
-        """Power the node off at once."""
+        """Power the node off at once, so that its fence device reports it off."""
+        self._switch_off(node.name)
+        self.outlets.report_off(node.name)
+
+    def crash(self, node: ClusterNode) -> None:
+        """Halt the node while its fence device still reports it on, as after a panic or behind an outlet."""
         self._switch_off(node.name)
 
     def switch_on(self, node: ClusterNode) -> None:

@@ -68,6 +68,7 @@ ROWS = [
     Row("power", "the active node loses power", lambda pair: pair.lose_power(pair.active)),
     Row("fence-slow", "the same, and fencing takes 9 s", _fence_is_slow),
     Row("fence-fails", "the same, and fencing fails for 9 s", _fence_fails),
+    Row("crash", "the active node crashes, and stays powered on", lambda pair: pair.crash(pair.active)),
     Row("cable", "the active node is unplugged for 5 s", lambda pair: _cable_of(pair, active=True)),
     Row("executive", "the daemon of the active node is killed", lambda pair: pair.active.kill()),
     Row("restart", "the daemon of the active node is restarted", lambda pair: pair.restart(pair.active)),

@@ -23,6 +23,7 @@ FIXED: Final[dict[int, Layout[Any]]] = {
     FrameType.JOIN: wire.JOIN,
     FrameType.COMMIT_TOKEN: wire.COMMIT_TOKEN,
     FrameType.HOLD_CANCEL: wire.HOLD_CANCEL,
+    FrameType.ALIVE: wire.ALIVE,
 }
 """The layout of the fixed part of each frame type."""
 
@@ -85,6 +86,7 @@ def any_frame() -> SearchStrategy[bytes]:
         FrameType.MCAST: payload | followed(structure(wire.MCAST), payload),
         FrameType.JOIN: ids | long_ids,
         FrameType.COMMIT_TOKEN: commit,
+        FrameType.ALIVE: ids | long_ids,
     }
 
     def of(kind: FrameType) -> SearchStrategy[bytes]:

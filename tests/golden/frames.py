@@ -13,7 +13,7 @@ from aisexec.totem.sequence import HALF
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import FrameType
 
-KINDS = ("token", "mcast", "recovery", "merge", "join", "leave", "commit", "cancel")
+KINDS = ("token", "mcast", "recovery", "merge", "join", "leave", "commit", "cancel", "alive")
 """The names of frame types in scripts. `recovery` is an mcast that carries an old ring's message."""
 
 PAD = b"."
@@ -43,6 +43,8 @@ def kind(frame: bytes) -> str:
             return "commit"
         case FrameType.HOLD_CANCEL:
             return "cancel"
+        case FrameType.ALIVE:
+            return "alive"
 
 
 def seq(frame: bytes) -> int | None:
@@ -120,6 +122,11 @@ def _join(frame: bytes) -> str:
     return f"{name} proc={ids(join.proc)} failed={ids(join.failed)} ring_seq={join.ring_seq:x}"
 
 
+def _alive(frame: bytes) -> str:
+    alive = wire.read_alive(frame)
+    return f"alive {alive.ring_id} ages={','.join(map(str, alive.ages))}" + " broken" * alive.sees_broken_link
+
+
 def _commit(frame: bytes) -> str:
     token = wire.read_commit_token(frame)
     text = f"commit {token.ring_id} #{token.token_seq} index={token.memb_index} addr={ids(token.addr)}"
@@ -145,6 +152,7 @@ _DESCRIBE: dict[str, Callable[[bytes], str]] = {
     "join": _join,
     "leave": _join,
     "commit": _commit,
+    "alive": _alive,
     "cancel": _cancel,
 }
 
@@ -236,6 +244,12 @@ def _build_commit(head: wire.Header, sender: int, ring: RingId, given: dict[str,
     return wire.COMMIT_TOKEN.pack(_replaced(fixed, given)) + _u32s(addr) + entries
 
 
+def _build_alive(head: wire.Header, sender: int, ring: RingId, given: dict[str, str]) -> bytes:
+    ages = parse_list(given.pop("ages", "-"))
+    fixed = wire.AliveFixed(head, ring, 0, len(ages))
+    return wire.ALIVE.pack(_replaced(fixed, given)) + struct.pack(f"<{len(ages)}H", *ages)
+
+
 def _build_cancel(head: wire.Header, sender: int, ring: RingId, given: dict[str, str]) -> bytes:
     return wire.HOLD_CANCEL.pack(wire.HoldCancelFrame(head, ring))
 
@@ -248,6 +262,7 @@ _TYPES = {
     "leave": FrameType.JOIN,
     "commit": FrameType.COMMIT_TOKEN,
     "cancel": FrameType.HOLD_CANCEL,
+    "alive": FrameType.ALIVE,
 }
 _BUILD = {
     "token": _build_token,
@@ -257,6 +272,7 @@ _BUILD = {
     "leave": _build_join,
     "commit": _build_commit,
     "cancel": _build_cancel,
+    "alive": _build_alive,
 }
 
 LINK = re.compile(r"(\d+|\*)?->(\d+|\*)?$")

@@ -165,6 +165,12 @@ def suspect(world: World, words: list[str]) -> None:
 
 
 @verb
+def agree(world: World, words: list[str]) -> None:
+    for node in world.nodes.values():
+        node.totem.use_early_consensus(True)
+
+
+@verb
 def pause(world: World, words: list[str]) -> None:
     world.node(int(words[0])).paused = True
 

@@ -24,6 +24,8 @@ from tools.lab import Host
 INTERVAL = 0.01
 ANSWER_TIME = 0.2
 """The timeout of one request, in seconds. A later answer counts as none."""
+STALL_MIN = 0.1
+"""If no thread of the polling program has run for this many seconds, the machine has stalled."""
 
 
 class Answer(NamedTuple):
@@ -34,9 +36,34 @@ class Answer(NamedTuple):
     address: str
     node: str
     pid: int
+    stalled: float = 0.0
+    """The total time for which the machine had stalled when the answer was received."""
 
 
-def ask(address: str, port: int) -> Answer | None:
+class Clock:
+    """A monotonic clock that adds up the stalls of this process."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._latest = time.monotonic()
+        self._stalled = 0.0
+
+    def read(self) -> tuple[float, float]:
+        """Return the time, and the total length of the stalls so far."""
+        with self._lock:
+            before, self._latest = self._latest, time.monotonic()
+            if self._latest - before > STALL_MIN:
+                self._stalled += self._latest - before - INTERVAL
+            return self._latest, self._stalled
+
+    def tick_for_ever(self) -> None:
+        """Keep reading the clock, so that waiting for an answer does not count as a stall."""
+        while True:
+            self.read()
+            time.sleep(INTERVAL)
+
+
+def ask(address: str, port: int, clock: Clock) -> Answer | None:
     asked = time.monotonic()
     try:
         with socket.create_connection((address, port), ANSWER_TIME) as connection:
@@ -46,13 +73,14 @@ def ask(address: str, port: int) -> Answer | None:
     if not text:
         return None
     node, pid = text.split()
-    return Answer(asked, time.monotonic(), address, node, int(pid))
+    received, stalled = clock.read()
+    return Answer(asked, received, address, node, int(pid), stalled)
 
 
-def ask_for_ever(address: str, port: int) -> None:
+def ask_for_ever(address: str, port: int, clock: Clock) -> None:
     while True:
         began = time.monotonic()
-        if (answer := ask(address, port)) is not None:
+        if (answer := ask(address, port, clock)) is not None:
             sys.stdout.write(json.dumps(answer) + "\n")
             sys.stdout.flush()
         time.sleep(max(0.0, began + INTERVAL - time.monotonic()))
@@ -106,6 +134,11 @@ def longest_outage(answers: Sequence[Answer]) -> float:
     return max(after.received - before.received for before, after in itertools.pairwise(answers))
 
 
+def without_stalls(answers: Sequence[Answer]) -> list[Answer]:
+    """Return the answers with times of arrival on a clock that stands still while the machine stalls."""
+    return [one._replace(received=one.received - one.stalled) for one in answers]
+
+
 def active_nodes(answers: Sequence[Answer]) -> list[str]:
     """Return the sequence of nodes that answered. Two nodes active at once would alternate in it."""
     names: list[str] = []
@@ -117,9 +150,10 @@ def active_nodes(answers: Sequence[Answer]) -> list[str]:
 
 def main() -> None:
     port, *addresses = sys.argv[1:]
-    threads = [threading.Thread(target=ask_for_ever, args=(each, int(port))) for each in addresses]
-    for thread in threads:
-        thread.start()
+    clock = Clock()
+    for address in addresses:
+        threading.Thread(target=ask_for_ever, args=(address, int(port), clock)).start()
+    clock.tick_for_ever()
 
 
 if __name__ == "__main__":

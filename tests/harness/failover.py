@@ -16,6 +16,7 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Notified
 from aisexec.sim.programs.program import Pending
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.health import read_pages
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, GroupChange, HaState, Readiness
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -135,6 +136,16 @@ class Failover(Cluster):
             rows += amf.unpack_rows(answer)
             if not amf.AMF_LIST_RESPONSE.unpack(answer).left:
                 return rows
+
+    def health(self, at="alpha"):
+        """Return the cluster's health as a client of this node reads it."""
+        layout = amf.AMF_LIST_REQUEST
+
+        def page(skip):
+            asked = amf.AmfListRequest(AmfRequest.HEALTH, layout.size, skip, pack_name(b""))
+            return self.ask(layout.pack(asked), at)[amf.AMF_TEXT_RESPONSE.size :]
+
+        return read_pages(page)
 
     def what_if(self, *names):
         layout = amf.AMF_WHAT_IF_REQUEST

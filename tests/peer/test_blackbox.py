@@ -13,6 +13,7 @@ import pytest
 from aisexec_ipc.blackbox import read_recording, ring_path
 from tests.conftest import NewCluster
 from tests.harness.node import Node
+from tests.harness.wait import wait_until
 
 KEY = "runtime.blackbox.dump_flight_data"
 OURS = (sys.executable, "-m", "tools.corosync.blackbox")
@@ -44,7 +45,7 @@ def test_blackbox_dumps_a_running_daemon(mix: str, new_cluster: NewCluster) -> N
     # Setting the key directly also dumps the flight data, and the key keeps its value.
     before = (node.state_dir / "fdata").resolve().stat().st_mtime_ns
     node.run(["corosync-cmapctl", "-s", KEY, "str", "please"])
-    assert (node.state_dir / "fdata").resolve().stat().st_mtime_ns > before
+    wait_until(lambda: (node.state_dir / "fdata").resolve().stat().st_mtime_ns > before, 20, "a new dump")
     assert f"{KEY} (str) = please" in node.run(["corosync-cmapctl", "-g", KEY])
 
 

@@ -43,11 +43,15 @@ def test_metrics_follow_the_state_of_the_daemon(rings, kind: str) -> None:
     assert found["node_joined"] == {"node1 1": 1, "node2 2": 1}
     assert found["link_up"] == {f"0 node{other.nodeid} {other.nodeid}": 1}
     assert found["totem_tokens"]["rx"] > 0
+    assert found["node_state"][f"node{node.nodeid} {node.nodeid} online"] == 1
     # Metrics that corosync lacks are omitted.
     assert ("cpg_groups" in found) == (kind == "aisexec")
     other.kill()
     wait_until(lambda: metrics(node)["node_joined"][f"node{other.nodeid} {other.nodeid}"] == 0, 20, "it left")
     assert metrics(node)["quorate"] == {"": 0}
+    unknown = f"node{other.nodeid} {other.nodeid} unknown"
+    wait_until(lambda: metrics(node)["node_state"][unknown] == 1, 20, "it does not know the other's state")
+    assert metrics(node)["cluster_health"]["healthy"] == 0
     node.stop()
     wait_until(lambda: metrics(node)["up"] == {"": 0}, 10, "it reports the daemon as down")
 

@@ -254,7 +254,12 @@ def test_links_and_nodes(node: Node) -> None:
 
 def test_reload(node: Node) -> None:
     """Reload a valid file and an invalid one."""
-    same(node, [[CFG, "-R"], [CFG, "--reload"]])
+    reloads = [[CFG, "-R"], [CFG, "--reload"]]
+    for stock, ours in zip(run(node, False, reloads), run(node, True, reloads), strict=True):
+        assert ours[:3] == stock[:3]
+        assert (ours.status, stock.err) == (0, "")
+        # Only aisexec's daemon reports warnings. This ring has one, because it is not encrypted.
+        assert ("neither encrypted nor authenticated" in ours.err) is (node.kind == "aisexec")
     text = node.configuration.read_text()
     try:
         node.configuration.write_text(text + "}\n")

@@ -77,7 +77,7 @@ def string_literals() -> str:
 
 
 def test_documented_log_messages_exist() -> None:
-    page = (ROOT / "docs/operating/logs.md").read_text()
+    page = "".join((ROOT / "docs/operating" / name).read_text() for name in ("logs.md", "rdma.md"))
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line

@@ -16,7 +16,8 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "tools")
 
 BORDER = {
-    f"aisexec_ipc.{name}" for name in ("_event_batch", "errors", "layout", "layouts", "state_keys", "votes")
+    f"aisexec_ipc.{name}"
+    for name in ("_event_batch", "errors", "health", "layout", "layouts", "state_keys", "votes")
 }
 """The IPC modules that both the daemon's services and their clients need."""
 
@@ -32,6 +33,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.version",
         "aisexec_guard",
         "aisexec_ipc.blackbox",
+        "aisexec_ipc.health",
         "aisexec_ipc.jobs",
         "aisexec_ipc.state_keys",
         "aisexec_ipc.structure",
@@ -47,6 +49,39 @@ MAY_IMPORT: dict[str, set[str]] = {
         "libais",
         "tools.tables",
     },
+    # These commands read the fence devices as the daemon does, even when no daemon runs.
+    "tools.amf.fence_commands": {
+        "aisexec.config", "aisexec.services.ledger.fence_topology", "libais", "tools.amf",
+    },
+    # This command runs the alerts as the daemon does.
+    "tools.aisctl.alert": {"aisexec.config", "aisexec.services", "aisexec_guard", "libais", "tools.aisctl"},
+    "tools.amf.fence_test": {
+        "aisexec.services.ledger.fence_agents",
+        "aisexec.services.ledger.fence_topology",
+        "aisexec.services.programs",
+    },
+    # The importers write configuration, and need the daemon's defaults for it.
+    "tools.amf.importing": {
+        "aisexec.config", "aisexec.services.amf.model", "aisexec.services.ledger.fence_agents",
+        "aisexec.services.ledger.fence_topology",
+    },
+    # The fixtures start daemons, and choose the one that a client connects to.
+    "tools.testing": {
+        "aisexec.config", "aisexec_ipc.addresses", "aisexec_ipc.blackbox",
+        "libais", "tools.lab",
+    },
+    # This command runs the simulator.
+    "tools.aisctl.rehearse": {"aisexec.sim.rehearsal", "tools.aisctl"},
+    # These commands write the daemon's files, or send them to it.
+    **{
+        f"tools.aisctl.{name}": {
+            "aisexec.checking", "aisexec.config", "aisexec.host.config_files", "aisexec.keygen",
+            "aisexec.net.interfaces", "aisexec.services.distribution.codec",
+            "aisexec.services.distribution.limits", "aisexec.services.distribution.messages",
+            "aisexec.services.options", "aisexec_ipc.layouts", "libais", "tools.aisctl",
+        }
+        for name in ("changing", "config", "files_client", "init", "membership", "new_nodes")
+    },
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
     "aisexec.limits": set(),
@@ -59,11 +94,16 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.journal": {"aisexec_ipc.layout"},
     "aisexec.config": {
         "aisexec.totem.settings",
+        "aisexec.totem.ticks",
         "aisexec.net._libcrypto",
         "aisexec.net.knet.settings",
         "aisexec.net.knet.system_compression",
+        "aisexec.net.rdma.limits",
+        "aisexec.net.rdma.port",
+        "aisexec.net.rdma.wire",
         "aisexec.net.settings",
         "aisexec.services.ledger.fence_agents",
+        "aisexec.services.ledger.fence_topology",
         "aisexec.services.amf.model",
         "aisexec.services.definitions.comparison",
         "aisexec.services.lease_length",
@@ -142,6 +182,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     "aisexec.loop": {
         "aisexec.config",
+        "aisexec.host.config_files",
         "aisexec.journal",
         "aisexec.diagnostics",
         "aisexec.net",
@@ -161,6 +202,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.options",
         *SHARED,
     },
+    "aisexec.dev": {"aisexec.config", "aisexec.host", "aisexec.options", "aisexec_ipc.addresses", *SHARED},
     "aisexec.start": {"aisexec", "aisexec_ipc"},
     "aisexec.main": {"aisexec"},
 }

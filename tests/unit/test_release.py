@@ -28,6 +28,7 @@ def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
     text = make["entries"](CHANGES, "Somebody <somebody@example.org>")
     assert text.startswith(f"aisexec ({VERSION}) unstable; urgency=medium\n\n  * ")
     assert text.count("\n -- Somebody <somebody@example.org>  ") == CHANGES.count("\n## ")
+    assert [*make["points_of"]("* a\n\n### Fixed\n\n* b\n  c\n* d\n")] == ["a", "Fixed: b c", "Fixed: d"]
     file = tmp_path / "changelog"
     file.write_text(text)
     try:

@@ -23,7 +23,7 @@ CONFIGURATION = OPTIONS | {
 }  # fmt: skip
 EXECUTIVE = CONFIGURATION | {
     "faulthandler", "fcntl", "gc", "gevent", "greenlet", "heapq", "json", "mmap", "resource", "syslog",
-    "posix_ipc", "sysv_ipc",
+    "contextvars", "posix_ipc", "sysv_ipc",
     "textwrap", "threading", "traceback", "zlib", "zope",
 }  # fmt: skip
 """Allowed top-level modules besides our own. Names with a leading underscore are not checked."""

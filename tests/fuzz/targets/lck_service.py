@@ -13,7 +13,7 @@ from aisexec.services.lck.codec import Function, encode, pack_entry
 from aisexec.services.lck.engine import Lck
 from aisexec.services.lck.messages import SERVICE, Entry
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.messages import Claim
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Layout

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from enum import IntEnum
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,10 +16,12 @@ from aisexec.services.msg.engine import Msg
 from aisexec.services.msg.messages import SERVICE
 from aisexec.services.msg.snapshot import snapshot
 from aisexec.services.msg.table import AwaitedReply, Table
+from aisexec.services.msg.work import messages as jobs
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Layout
-from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts import msg, msg_work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
+from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
 from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import Stage
 from tests.fuzz.records import Step, join, mutation_of
@@ -40,6 +43,7 @@ def fuzz(data: bytes) -> None:
     stage.check()
     assert not service.calls.connections
     assert not len(service.calls.reading)
+    assert not service._work_calls.workers.sessions
 
 
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
@@ -50,11 +54,12 @@ def _layouts(function: int) -> tuple[Layout[Any], ...]:
         Function.REPLY: (codec.MSG_SEND,),
         Function.TAKEN: (codec.MSG_TAKEN, codec.MSG_TAKEN_FROM),
         Function.CONTENTS: (MSG_CONTENTS, MSG_CONTENT),
+        **dict.fromkeys(jobs.Function, (jobs.WORK_HEAD,)),
     }
     return special.get(function, (codec.MSG_OP,) if function in tuple(Function) else (EXEC_HEADER,))
 
 
-def _pack(layout: Layout[Any], call: MsgRequest, *values: Any, tail: bytes = b"") -> bytes:
+def _pack(layout: Layout[Any], call: int, *values: Any, tail: bytes = b"") -> bytes:
     return layout.pack(layout.cls(call, layout.size + len(tail), *values)) + tail
 
 
@@ -138,7 +143,33 @@ def _messages() -> list[bytes]:
     ]
 
 
-SESSION: Final = Session("msg", lambda: NoticeLibrary(MsgNotice), msg.CALLS, _layouts)
+def _work_session() -> list[Step]:
+    """Return a session with a work queue, in which another node sends one message of each type."""
+    names, call = (pack_name(b"w"), pack_name(b"d")), msg_work.WORK_CALL_REQUEST
+    opening = _pack(msg_work.WORK_OPEN_REQUEST, WorkRequest.OPEN, 1, 100, 10**9, 2, 2, 0, *names)
+    batch, worker = msg_work.pack_batch([b"hi", b""]), jobs.Worker(Key(2, 30), b"w", 2, b"d")
+    requests = [
+        opening,
+        opening,
+        _pack(call, WorkRequest.PUT, 2, 2, tail=batch),
+        _pack(call, WorkRequest.WANT, 0, 0),
+        _pack(call, WorkRequest.SETTLE, 3, WorkOutcome.REJECTED, tail=msg_work.pack_tags([2])),
+        _pack(call, WorkRequest.CANCEL, 4, 0),
+    ]
+    remote: list[jobs.WorkMessage] = [
+        jobs.Hello(jobs.Version(0, 0), worker, [bytes(12)]),
+        jobs.Declare(30, 5, b"w", b"d", 100, False),
+        jobs.Put(32, 5, b"w", (2, 0), batch),
+        jobs.Want(worker, 1),
+        jobs.Settle(1, worker, WorkOutcome.DONE, [(bytes(12), 1)]),
+    ]
+    steps = [step for request in requests for step in (Step(PROPER, 0, request), Step(TIME, 0, b""))]
+    return steps + [Step(MESSAGE, 1, jobs.pack(4, message)) for message in remote]
+
+
+CALLS: Final = {**msg.CALLS, **msg_work.CALLS}
+Notice = IntEnum("Notice", {one.name: one.value for one in (*MsgNotice, *WorkNotice)})
+SESSION: Final = Session("msg", lambda: NoticeLibrary(Notice), CALLS, _layouts)
 
 
 @cache
@@ -152,6 +183,7 @@ def seeds() -> Sequence[bytes]:
         [*requests[:7], time, *remote],
         [*remote[:3], *requests[:7], ring, remote[6], time, *requests[7:]],
         [*requests[:8], ring, remote[6], time, *remote[:8], Step(DISCONNECT, 0, b""), time],
+        _work_session(),
     ]
     return [join(session) for session in sessions]
 
@@ -168,7 +200,7 @@ def inputs() -> SearchStrategy[bytes]:
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure
 
     requests = st.one_of(
-        *(followed(structure(call.request), st.binary(max_size=60)) for call in msg.CALLS.values())
+        *(followed(structure(call.request), st.binary(max_size=60)) for call in CALLS.values())
     )
     heads = [
         structure(layout) for layout in (codec.MSG_OP, codec.MSG_SEND, codec.MSG_TAKEN, STATE_HEAD)

@@ -31,7 +31,7 @@ def fuzz(data: bytes) -> None:
     except FrameError as error:
         refusals.append(error)
     else:
-        for reader in (_token, _join, _commit, _others):
+        for reader in (_token, _join, _commit, _alive, _others):
             try:
                 reader(data, kind)
             except FrameError as error:
@@ -67,6 +67,12 @@ def _commit(data: bytes, kind: FrameType) -> None:
     assert again[head:] == data[head : len(again)]
 
 
+def _alive(data: bytes, kind: FrameType) -> None:
+    alive = wire.read_alive(data)
+    assert len(alive.ages) <= PROCESSOR_COUNT_MAX
+    assert wire.read_alive(alive.pack()) == alive
+
+
 def _others(data: bytes, kind: FrameType) -> None:
     if kind is FrameType.MERGE_DETECT:
         detect = wire.read_merge_detect(data)
@@ -96,6 +102,7 @@ def _longest() -> Iterator[bytes]:
         ids = tuple(range(1, PROCESSOR_COUNT_MAX + excess + 1))
         yield wire.Join(1, 1, ids, (), 8).pack()
         yield wire.Join(1, 1, (1,), ids, 8).pack()
+        yield wire.Alive(1, ring_id, True, ids).pack()
         entries = (wire.CommitEntry(ring_id, 0, 0, 0),) * len(ids)
         yield wire.CommitToken(1, 0, ring_id, 0, 0, ids, entries).pack()
 

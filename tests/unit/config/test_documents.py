@@ -53,6 +53,8 @@ def addresses_of(text: str) -> tuple[Address, ...]:
 def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None:
     text = block.text if kind(block) == "corosync.conf" else ""
     text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
+    if "ocf:aisexec:dlm" in block.text:
+        text += "amf {\nfence: /usr/local/sbin/power-off\n}\n"
     (tmp_path / "corosync.conf").write_text(text)
     if kind(block) == "amf.conf":
         (tmp_path / "amf.conf").write_text(block.text)

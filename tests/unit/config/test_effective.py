@@ -61,6 +61,27 @@ def test_token_visits_widen_unless_flow_control_is_configured(
 
 
 @pytest.mark.parametrize(
+    ("nodes", "totem", "is_offered"),
+    [
+        (15, "", False),
+        (16, "", True),
+        (16, "token_coefficient: 125\nconsensus: 0", True),
+        (16, "consensus: 14520", False),
+        (16, "timeout {\nconsensus: 20000\n}", False),
+        (16, "hold: 500", False),
+        (32, "token: 1000\ntoken_coefficient: 0", False),
+    ],
+)
+def test_large_clusters_offer_early_consensus_unless_it_overrides_a_setting(
+    tmp_path: Path, nodes: int, totem: str, is_offered: bool
+) -> None:
+    rest = addresses_list(nodes) + "quorum {\nprovider: corosync_votequorum\n}"
+    config = derived(configure(tmp_path, f"transport: udpu\n{totem}", rest))
+    assert config.totem.early_consensus is is_offered
+    assert ("  early: " in explain(config)) is is_offered
+
+
+@pytest.mark.parametrize(
     ("nodes", "totem", "expected"),
     [
         (3, "", {"token": 3650, "token_retransmit": 869, "hold": 685, "consensus": 4380}),

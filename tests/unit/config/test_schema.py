@@ -45,7 +45,7 @@ def test_values_are_converted_and_record_their_line() -> None:
         ("token", "4294967296", "is out of range"),
         ("token", "9" * 60, "is not a whole number"),
         ("version", "1", "is out of range; write 2"),
-        ("transport", "iba", "is not a valid value; write knet, udp or udpu"),
+        ("transport", "tcp", "is not a valid value; write knet, udp, udpu, iba or rdma"),
         ("secauth", "yes", "is not a valid value; write on or off"),
         ("config_version", "18446744073709551616", "is out of range"),
     ],

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from aisexec_guard.codec import decode_report, encode
+from aisexec_guard.executives import find_guard
 from aisexec_guard.groups import remove_cgroup
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
@@ -79,6 +80,15 @@ class GuardClient:
         os.kill(pid, signal.SIGKILL)
         self.process.kill()
         self.process.wait(TIMEOUT)
+
+    def reconnect(self):
+        """Connect again, as a restarted executive would. The guard closes the old connection."""
+        lines, old = self.lines, self.socket
+        self.socket, _ = find_guard(self.record)
+        self.socket.settimeout(TIMEOUT)
+        self.lines = self.socket.makefile("rb")
+        lines.close()
+        old.close()
 
     def close(self):
         """Disconnect as a dying executive would, and wait for the guard to exit."""

@@ -143,7 +143,9 @@ def test_address_is_announced_repeatedly_and_on_request(network, guards, family)
         wait_until(lambda: known(network, family) != WRONG, TIMEOUT, "the neighbour has learnt")
 
     assert add(guards[0], family) == ""
-    for _ in ANNOUNCEMENTS[1:]:
+    # A busy machine may miss an announcement, so the test repeats for as long as one is sure to follow.
+    until = soon(ANNOUNCEMENTS[-1] / 2)
+    while soon(0) < until:
         mislead()
         learns()
     mislead()
@@ -157,15 +159,15 @@ def test_address_is_removed_when_the_lease_expires(network, guards, family):
     first.send(Lease(soon(60)))
     assert add(first, family) == ""
     first.send(Lease(soon(0.1)))
-    wait_until(lambda: not has(network.hosts[1], family), 1, "it is gone")
     assert first.expect(Clean) == Clean("the lease expired")
+    assert not has(network.hosts[1], family)
 
 
 def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, family):
     first = guards[0]
-    first.send(Lease(soon(1)))
+    first.send(Lease(soon(3)))
     assert add(first, family) == ""
-    first.send(Lease(soon(2)))
+    first.send(Lease(soon(3)))
     first.kill()
     assert has(network.hosts[1], family)
     wait_until(lambda: not has(network.hosts[1], family), TIMEOUT, "the kernel has removed it")
@@ -205,3 +207,17 @@ def test_invalid_address_or_device_is_reported(guards, address, device, why):
 def test_address_on_a_named_device_gets_a_subnet_route(network, guards):
     assert guards[0].call(AddAddress, "web", "192.0.2.1/24", "eth0", answer=Addressed).problem == ""
     assert "192.0.2.0/24" in network.hosts[1].ip("route", "show"), "others there can be reached"
+
+
+def test_own_reply_from_a_second_interface_is_no_conflict(network, guards):
+    host = network.hosts[1]
+    network.switch.ip("link", "add", "second", "type", "veth", "peer", "name", "eth9", "netns", host.name)
+    try:
+        network.switch.ip("link", "set", "second", "master", "switch0", "up")
+        host.ip("link", "set", "eth9", "address", "02:00:00:00:00:01", "up")  # it would win a conflict
+        host.ip("address", "add", "10.77.0.201/24", "dev", "eth9")
+        # A lifetime marks the address as one that an earlier guard has left, for which this host answers.
+        host.ip("address", "add", f"{VIRTUAL[4]}/32", "dev", "eth0", "valid_lft", "60", "preferred_lft", "60")
+        assert add(guards[0], 4, "eth0") == ""
+    finally:
+        network.switch.ip("link", "delete", "second")

@@ -192,6 +192,7 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     assert last.read_text() == "32\n"
 
 
+@pytest.mark.alone
 def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
     """The guard does not wait for the writer, and leaves the disk as a power failure would."""
     assert machine.mount() == ""

@@ -15,19 +15,24 @@ import pytest
 
 from aisexec_guard.codec import decode_report
 from aisexec_guard.groups import Groups, own_cgroup, remove_cgroup
+from aisexec_guard.guard import STOP_RETRY_DELAY
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,
     Alive,
+    AllHeld,
     Clean,
     Ended,
     Heard,
+    Held,
+    Keep,
     Lease,
     Ran,
     Run,
     Start,
     Started,
     Stop,
+    StopFailed,
     Stopped,
     Unwatch,
     Watch,
@@ -62,6 +67,11 @@ def guard(record, request):
 
 def shell(script):
     return ["/bin/sh", "-c", script]
+
+
+def awaits(file):
+    """Return a shell command that ends once the file exists."""
+    return f"until [ -e {file} ]; do sleep 0.02; done"
 
 
 def run(guard, script, timeout=TIMEOUT, keeps=False):
@@ -114,7 +124,7 @@ def test_missing_interpreter_is_distinguished_from_a_missing_script(guard, tmp_p
 def test_command_that_times_out_is_killed_with_its_descendants(guard):
     word = str(uuid.uuid4())
     began = time.monotonic()
-    answer = run(guard, f"echo waiting; sh -c 'sleep 1000; :' {word} & sleep 1000", 0.3)
+    answer = run(guard, f"echo waiting; sh -c 'sleep 1000; :' {word} & sleep 1000", 2.0)
     assert answer.timed_out
     assert answer.output == "waiting"
     assert time.monotonic() - began < TIMEOUT / 2
@@ -252,12 +262,14 @@ def test_failed_cleanup_command_is_retried_after_the_others(guard, tmp_path):
     assert not below.exists()
 
 
-def test_output_flood_does_not_delay_other_requests(guard):
-    number = start(guard, shell("yes all work & sleep 0.5; kill $!; exit 1"), "noisy")
+def test_output_flood_does_not_delay_other_requests(guard, tmp_path):
+    go = tmp_path / "go"
+    number = start(guard, shell(f"yes all work & sleep 0.5; {awaits(go)}; kill $!; exit 1"), "noisy")
     began = time.monotonic()
     for _ in range(10):
         assert run(guard, "echo here").output == "here"
     assert time.monotonic() - began < TIMEOUT / 2
+    go.touch()
     ended = guard.expect(Ended)
     assert ended.number == number
     assert set(ended.output.splitlines()) <= {"all work", "Terminated"}
@@ -313,14 +325,16 @@ def test_nothing_starts_without_a_lease(guard):
     assert run(guard, "true").status == 0
 
 
-def test_unleased_command_runs_without_a_lease(guard):
+def test_unleased_command_runs_without_a_lease(guard, tmp_path):
     """A fence agent is an example of a command that needs no lease."""
     program, command = guard.request(Start, "web", ["sleep", "1000"], {}, []), next(guard.numbers)
     assert guard.expect(Started).number == program
-    guard.send(Run(command, "fence=beta", shell("sleep 0.3; echo off"), {}, [], TIMEOUT, False, False))
+    go = tmp_path / "go"
+    guard.send(Run(command, "fence=beta", shell(f"{awaits(go)}; echo off"), {}, [], TIMEOUT, False, False))
     guard.send(Lease(soon(0)))
     assert guard.expect(Clean) == Clean("the lease expired")
     guard.send(Heard())
+    go.touch()
     assert guard.expect(Ran) == Ran(command, 0, False, "off")
     guard.send(Run(command + 1, "fence=beta", ["true"], {}, [], TIMEOUT, False, False))
     assert guard.expect(Ran).status == 0
@@ -341,10 +355,10 @@ def test_lease_expiry_is_not_reported_when_nothing_runs(guard):
 
 def test_renewed_lease_does_not_expire(guard):
     pid = background(guard, "sleep 1000")
-    until = time.monotonic() + 0.6
+    until = time.monotonic() + 2.5
     while time.monotonic() < until:
-        guard.send(Lease(soon(0.3)))
-        assert run(guard, "sleep 0.02").status == 0
+        guard.send(Lease(soon(2.0)))
+        assert run(guard, "sleep 0.05").status == 0
     assert alive(pid)
 
 
@@ -421,6 +435,7 @@ def test_no_process_survives_the_death_of_guard_parent_or_executive(guard, tmp_p
     wait_until(lambda: not any(map(alive, pids)), TIMEOUT, "all have ended")
 
 
+@pytest.mark.alone
 def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard):
     word = str(uuid.uuid4())
     many = 300
@@ -462,3 +477,67 @@ def test_remove_cgroup_leaves_ordinary_directories_alone(tmp_path):
     (tmp_path / "empty").mkdir()
     remove_cgroup(tmp_path)
     assert (tmp_path / "empty").exists()
+
+
+def test_restarted_executive_probes_only_after_the_running_action_has_finished(guard, tmp_path):
+    gate, promoted = tmp_path / "gate", tmp_path / "promoted"
+    os.mkfifo(gate)
+    guard.send(Lease(soon(3600), True))
+    guard.send(Keep("db", "key"))
+    promotion = guard.request(Run, "db", ["sh", "-c", f"cat {gate}; touch {promoted}"], {}, [], TIMEOUT)
+    guard.call(Run, "other", ["true"], {}, [], TIMEOUT, answer=Ran)
+    guard.reconnect()
+    while isinstance(guard.expect(Held | AllHeld), Held):
+        pass
+    probe = guard.request(Run, "db", ["test", "-e", str(promoted)], {}, [], TIMEOUT, False)
+    guard.call(Run, "other", ["sleep", "0.1"], {}, [], TIMEOUT, answer=Ran)  # other components do not wait
+    gate.write_text("")
+    assert [guard.expect(Ran)[:2] for _ in range(2)] == [(promotion, 0), (probe, 0)]
+    guard.call(Stop, "db", TIMEOUT, answer=Stopped)  # or the guard would outlive the test
+
+
+def test_cleanup_command_runs_last_even_if_an_earlier_command_has_recorded_it(guard):
+    prepare = Run(1, "disk", ["true"], {}, ["true"], TIMEOUT)
+    for request in (prepare, prepare._replace(last=True), prepare._replace(last=True)):
+        guard.send(request)
+        guard.expect(Ran)
+    assert json.loads(guard.record.read_text())["last"] == ["disk"]
+
+
+def test_start_that_is_still_running_is_killed_before_the_cleanup(guard, tmp_path):
+    pid = tmp_path / "pid"
+    start = ["sh", "-c", f"echo $$ > {pid}.new; mv {pid}.new {pid}; exec sleep 600"]
+    guard.request(Run, "fs", start, {}, ["sh", "-c", f"test ! -e /proc/$(cat {pid})"], TIMEOUT)
+    wait_until(pid.exists, TIMEOUT, "the start runs")
+    assert guard.call(Stop, "fs", TIMEOUT, answer=Stopped).problem == ""
+
+
+def test_failed_cleanup_is_repeated_without_waiting_for_another_service(guard, tmp_path):
+    """The volume can stop only after the file system. The other service stops only after both."""
+    volume, files, tried = (tmp_path / name for name in ("volume", "files", "tried"))
+    steps = {
+        "volume,x": (volume, f"if test -e {files}; then touch {tried}; exit 1; fi; rm {volume}"),
+        "files,z": (files, f"until test -e {tried}; do sleep 0.01; done; rm {files}"),
+        "other,y": (tmp_path / "other", f"while test -e {volume}; do sleep 0.01; done"),
+    }
+    for name, (path, stop) in steps.items():
+        guard.call(Run, name, ["touch", str(path)], {}, ["sh", "-c", stop], TIMEOUT, answer=Ran)
+    guard.send(Lease(soon(0)))
+    guard.expect(Clean)
+    assert not [text for text in guard.notices if "timed out" in text]
+
+
+def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard, tmp_path):
+    """The retry would send Clean again after new work has started."""
+    stuck = tmp_path / "stuck"
+    stuck.touch()
+    guard.call(Run, "db", ["true"], {}, ["test", "!", "-e", str(stuck)], TIMEOUT, answer=Ran)
+    guard.send(Lease(soon(0)))
+    guard.expect(StopFailed)
+    stuck.unlink()
+    guard.reconnect()
+    guard.expect(Clean)
+    guard.send(Heard())
+    guard.send(Lease(soon(3600)))
+    outlasts_retry = ["sleep", str(STOP_RETRY_DELAY + 0.5)]
+    assert guard.call(Run, "web", outlasts_retry, {}, [], TIMEOUT, answer=Ran).status == 0

@@ -193,6 +193,8 @@ def test_notifier_sends_systemd_messages(tmp_path: Path, abstract: bool) -> None
         assert manager.recv(1000) == b"STATUS=gathering members"
         assert notifier.ready("3 members")
         assert manager.recv(1000) == f"READY=1\nSTATUS=3 members\nMAINPID={os.getpid()}".encode()
+        assert notifier.extend_timeout(30)
+        assert manager.recv(1000) == b"EXTEND_TIMEOUT_USEC=30000000"
         assert notifier.stopping("asked to")
         assert manager.recv(1000) == b"STOPPING=1\nSTATUS=asked to"
 

@@ -138,10 +138,25 @@ def test_hung_guard_is_replaced(service, monkeypatch):
     os.kill(guard, signal.SIGSTOP)
     with gevent.Timeout(TIMEOUT):
         while not service.events:
-            service.renew(60)
+            for _ in range(3):
+                service.renew(60)
             gevent.sleep(0.05)
+    assert sum("is not responding" in line for line in service.lines) == 1
     assert isinstance(service.next(), Clean)
     assert not alive(guard)
+
+
+def test_guard_may_stall_for_the_token_timeout(service, monkeypatch):
+    monkeypatch.setattr("aisexec.host.programs.ANSWER_TIMEOUT", 0.0)
+    service.programs.token_timeout = lambda: 3600.0
+    for _ in range(3):  # The loop does not run, so no answer is read.
+        service.renew(60)
+    assert not any("is not responding" in line for line in service.lines)
+    service.programs.token_timeout = lambda: 0.0
+    for _ in range(3):
+        service.renew(60)
+    assert any("is not responding" in line for line in service.lines)
+    assert isinstance(service.next(), Clean)
 
 
 class TestAnotherExecutive:
@@ -153,9 +168,13 @@ class TestAnotherExecutive:
         self.service, self.directory, self.word = service, tmp_path, str(uuid.uuid4())
         service.renew(60, outlives=True)
         self.start(1, "kept")
-        # While the shell forks, two processes match for a moment.
-        wait_until(lambda: len(processes_with(self.word)) == 1, TIMEOUT, "the program runs")
-        (self.pid,) = processes_with(self.word)
+
+        def only_process():
+            """While the shell forks, two processes match for a moment."""
+            found = processes_with(self.word)
+            return len(found) == 1 and found[0]
+
+        self.pid = wait_until(only_process, TIMEOUT, "the program runs")
         service.programs.keep("kept", "key")
         yield
         Service(tmp_path).programs.close()

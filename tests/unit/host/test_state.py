@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.exit_codes import ExitCode
+from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.state import (
     JOURNAL_FOLDER,
     ExpectedVotesFile,
@@ -144,10 +145,35 @@ def test_store_succeeds_after_disk_fills_up(full_disk: Path) -> None:
     assert file.load() == 21
 
 
-def test_full_disk_at_start_is_an_error(full_disk: Path) -> None:
+def test_full_disk_at_start_is_reported_once(full_disk: Path) -> None:
     _fill(full_disk)
-    with pytest.raises(StateError, match="No space left"):
-        RingIdFile(str(full_disk), 1).load()
+    file = RingIdFile(str(full_disk), 1)
+    assert file.load() > 0
+    assert "No space left" in (file.problem or "")
+    assert file.store(5) is None
+    assert ExpectedVotesFile(str(full_disk)).load() == 0
+    (full_disk / "ballast").unlink()
+    assert (file.store(9), file.problem, file.load()) == (None, None, 9)
+
+
+def test_disk_without_inodes_still_excludes_a_second_daemon_and_stays_new(full_disk: Path) -> None:
+    subprocess.run(["mount", "-o", "remount,nr_inodes=4", full_disk], check=True, timeout=20)
+    with suppress(OSError):
+        for number in range(4):
+            (full_disk / f"ballast{number}").touch()
+    lock, file = NodeLock(str(full_disk)), RingIdFile(str(full_disk), 1)
+    lock.acquire()
+    try:
+        assert file.mark_new_disk("ledger")
+        file.load()
+        for ballast in full_disk.glob("ballast*"):
+            ballast.unlink()
+        with pytest.raises(LockError, match="already running"):
+            NodeLock(str(full_disk)).acquire()
+    finally:
+        lock.release()
+    file.store(9)
+    assert RingIdFile(str(full_disk), 1).mark_new_disk("ledger")
 
 
 def test_state_directory_must_exist(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import ctypes
 import errno
+import gc
 import os
 import random
 import re
-import resource
 import shutil
 import signal
 import socket
@@ -48,6 +49,7 @@ from aisexec_ipc.server.server import Server
 from aisexec_ipc.server.stats import CutOff, Refusal
 from aisexec_ipc.server.sweep import sweep
 from aisexec_ipc.zerocopy import PREFIX, BufferCount, BufferTable
+from tests.harness.descriptors import descriptors_left, settled_descriptors
 
 ROOT = Path(__file__).parents[3]
 SERVICE = f"aisexec-test-{os.getpid()}"
@@ -400,33 +402,20 @@ def test_total_clients_are_limited(world: World, monkeypatch: pytest.MonkeyPatch
 
 
 def test_clients_are_refused_when_descriptors_run_low(world: World) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    lowest_free = os.dup(0)
-    os.close(lowest_free)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest_free + 4 + limits.DESCRIPTORS_RESERVED, hard))
-    try:
+    with descriptors_left(4 + limits.DESCRIPTORS_RESERVED):
         assert world.client().error == 0
         assert [world.client().error for _ in range(30)][-1] == -errno.EMFILE
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     assert world.client().error == 0
 
 
 def test_accept_without_descriptors_does_not_spin(world: World) -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     sock = raw_connection()
-    probe = os.dup(0)
-    os.close(probe)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (probe, hard))
-    try:
+    with descriptors_left(0):
         until(lambda: world.log_has("Cannot accept"))
-        lines = len(world.logged)
-        before = time.process_time()
+        lines, before = len(world.logged), time.thread_time()
         gevent.sleep(limits.ACCEPT_PAUSE / 2)
         assert len(world.logged) == lines
-        assert time.process_time() - before < limits.ACCEPT_PAUSE / 4
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+        assert time.thread_time() - before < limits.ACCEPT_PAUSE / 4
     sock.send(CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000)))
     until(lambda: world.toy.alive)
     sock.close()
@@ -478,7 +467,7 @@ def test_foreign_protocol_is_closed_without_a_response(world: World, data: bytes
 
 def test_passed_descriptors_are_dropped(world: World) -> None:
     sock = raw_connection()
-    before = len(os.listdir("/proc/self/fd"))
+    before = len(settled_descriptors())
     pipe = os.pipe()
     rights = struct.pack("2i", *pipe)
     data = CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000))
@@ -841,9 +830,9 @@ def test_deferred_client_uses_no_cpu_and_its_exit_is_detected(world: World) -> N
     numbered(client, range(100))
     numbered(other, range(100))
     until(lambda: world.server.stats.put_off == 2)
-    before, refused = time.process_time(), world.toy.refused
+    before, refused = time.thread_time(), world.toy.refused
     gevent.sleep(0.1)
-    assert time.process_time() - before < 0.05
+    assert time.thread_time() - before < 0.05
     assert world.toy.refused == refused
     client.close()
     until(lambda: world.toy.closed_ids == [1])
@@ -857,9 +846,9 @@ def test_polled_server_sleeps_until_it_is_polled(world: World) -> None:
     client = world.client()
     world.server.wait_for_poll(True)
     numbered(client, range(30))
-    before = time.process_time()
+    before = time.thread_time()
     gevent.sleep(0.1)
-    assert time.process_time() - before < 0.05
+    assert time.thread_time() - before < 0.05
     assert world.toy.seen == []
     assert world.server.poll() == 30
     assert world.toy.numbers(1) == list(range(30))
@@ -878,9 +867,9 @@ def test_client_deferred_in_polled_mode_uses_no_cpu_afterwards(world: World) -> 
     world.server.poll()
     assert world.server.stats.put_off == 1
     world.server.wait_for_poll(False)
-    before = time.process_time()
+    before = time.thread_time()
     gevent.sleep(0.1)
-    assert time.process_time() - before < 0.05
+    assert time.thread_time() - before < 0.05
     world.toy.room = None
     world.server.resume()
     until(lambda: world.toy.numbers(1) == list(range(20)))
@@ -1050,7 +1039,7 @@ def test_requests_sent_before_a_disconnect_are_handled(world: World) -> None:
 
 def test_stop_closes_all_and_leaves_nothing() -> None:
     assert gevent.get_hub().loop is not None  # the loop opens its own descriptors on first use
-    before = set(os.listdir("/proc/self/fd"))
+    before = settled_descriptors()
     world = World()
     world.server.start()
     clients = [world.client() for _ in range(3)]
@@ -1127,6 +1116,10 @@ sys.stdin.read()
 
 
 def resident_kib() -> int:
+    """Return the memory in use, without the freed pages that the allocator keeps."""
+    gc.collect()
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):  # glibc
+        trim(0)
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("VmRSS"):
             return int(line.split()[1])
@@ -1155,7 +1148,7 @@ def test_two_hundred_connections_leave_nothing(world: World) -> None:
         world.toy.seen.clear()
 
     round_of(25)  # fills the allocator's pools
-    descriptors, memory = len(os.listdir("/proc/self/fd")), resident_kib()
+    descriptors, memory = len(settled_descriptors()), resident_kib()
     for _ in range(4):
         round_of(25)
     assert len(os.listdir("/proc/self/fd")) == descriptors

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import resource
 import select
 import signal
 import threading
@@ -29,6 +28,7 @@ from aisexec_ipc.layouts.headers import (
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
+from tests.harness.descriptors import descriptors_left
 from tests.unit.libais.scripted_executive import TIMEOUT, ScriptedExecutive
 
 
@@ -94,15 +94,9 @@ def test_refusal_message_gives_the_remedy(executive: ScriptedExecutive, refusal:
 
 
 def test_descriptor_exhaustion_names_the_ulimit() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    free = os.dup(0)
-    os.close(free)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (free, hard))
-    try:
-        with pytest.raises(errors.LibraryError, match=r"`ulimit -n`: CS_ERR_LIBRARY \(2\)$"):
-            cpg.Handle()
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    refusal = pytest.raises(errors.LibraryError, match=r"`ulimit -n`: CS_ERR_LIBRARY \(2\)$")
+    with refusal, descriptors_left(0):
+        cpg.Handle()
 
 
 def test_non_shared_memory_transport_is_not_supported(executive: ScriptedExecutive) -> None:

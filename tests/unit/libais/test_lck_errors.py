@@ -23,7 +23,7 @@ def test_open_limit_error_names_the_setting(monkeypatch: pytest.MonkeyPatch) -> 
         with executive.serving(executive.answer):
             handle = lck.Handle()
         executive.respond(CsError.NO_RESOURCES)
-        with handle, pytest.raises(NoResourcesError, match=r"cannot lock 'job'.*lck\.opens.*forget\(name\)"):
+        with handle, pytest.raises(NoResourcesError, match=r"cannot lock 'job'.*lck\.opens"):
             handle.exclusive("job")
     finally:
         executive.close()

@@ -53,8 +53,8 @@ def test_message_of_an_interrupted_get_is_returned_next(
     queue = handle.open("orders")
     interrupt(queue)
     answer(executive, b"first")
+    first = queue.get()  # it must not wait for a further message
     answer(executive, b"second")
-    first = queue.get()
     assert (first.data, first.id, first.sent, first.wants_reply) == (b"first", (2, 5), 1.0, False)
     assert queue.get().data == b"second"
 
@@ -66,10 +66,10 @@ def test_get_may_be_interrupted_while_cancelling_an_earlier_ticket(
     queue = handle.open("orders")
     interrupt(queue)
     answer(executive, b"", ticket=7)
-    answer(executive, b"only one")
     interrupt(queue)  # the GIVE_UP for the ticket gets no response
     executive.respond(CsError.OK)
     executive.respond(CsError.NOT_EXIST)
+    answer(executive, b"only one")
     assert queue.get().data == b"only one"
 
 
@@ -82,9 +82,9 @@ def test_messages_of_an_interrupted_get_many_are_returned_next(
         queue.get_many()
     many = b"".join(map(packed, (b"1", b"2", b"3")))
     assert executive.rings[1].write(pack_response(MsgRequest.GET_MANY, CsError.OK) + many)
-    answer(executive, b"4")
     assert queue.get().data == b"1"
     assert [message.data for message in queue.get_many(2)] == [b"2", b"3"]
+    assert executive.rings[1].write(pack_response(MsgRequest.GET_MANY, CsError.OK) + packed(b"4"))
     assert [message.data for message in queue.get_many(2)] == [b"4"]
 
 

@@ -98,6 +98,32 @@ def test_membership_and_promotion_are_reported(capsys):
         assert capsys.readouterr().out.strip() == answer
 
 
+def test_paf_reads_its_meta_attributes_and_persistent_scores(kept, monkeypatch, capsys):
+    monkeypatch.setenv("OCF_RESKEY_CRM_meta_master_max", "1")
+    assert run("crm_resource --resource db.pgsql --meta --get-parameter master-max") == 0
+    assert run("crm_resource --resource db.pgsql --get-parameter master-max") == command.NO_SUCH
+    assert run("crm_resource --resource other --meta --get-parameter master-max") == command.USAGE
+    assert run("crm_master --lifetime forever --node beta --quiet --update 990") == 0
+    assert run("crm_master --lifetime forever --quiet --get-value --node beta") == 0
+    assert kept == {("master-db.pgsql", "beta", Scope.NODE_PERMANENT): "990"}
+    assert capsys.readouterr().out == "1\n990\n"
+
+
+def test_drbd_locates_its_primary(monkeypatch, capsys):
+    monkeypatch.setenv("OCF_RESKEY_CRM_meta_promotable", "true")
+    assert run("crm_resource --resource db.pgsql --locate") == 0
+    assert capsys.readouterr().out == "resource db.pgsql is running on: alpha Master\n"
+
+
+def test_cibadmin_answers_only_the_queries_of_rabbitmq(kept, capsys):
+    query = "cibadmin -Q --xpath //node_state[@crmd='online']//nvpair[@name='rmq']"
+    assert run(query) == command.NO_SUCH
+    kept["rmq", "alpha", Scope.NODE] = kept["rmq", "beta", Scope.NODE] = "rabbit@host"
+    assert run(query) == run(query.replace("[@crmd='online']", "")) == 0
+    assert capsys.readouterr().out == '<nvpair id="status-1-rmq" name="rmq" value="rabbit@host"/>\n' * 2
+    assert run("cibadmin -Ql") == command.USAGE
+
+
 def test_stop_action_succeeds_without_a_daemon(monkeypatch, capsys):
     def refuse():
         raise LibraryError("amf_initialize")

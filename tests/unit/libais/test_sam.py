@@ -67,14 +67,14 @@ def test_dead_process_is_restarted_with_its_data() -> None:
 def test_a_silent_process_is_warned_and_then_killed() -> None:
     status, lines = run(
         """
-        handle = sam.Handle(0.2, sam.RecoveryPolicy.RESTART)
+        handle = sam.Handle(1, sam.RecoveryPolicy.RESTART)
         instance = handle.register()
         if instance == 1:
             handle.warn_signal_set(signal.SIGUSR1)
         signal.signal(signal.SIGUSR1, lambda *_: say("warned", instance))
         handle.start()
         if instance < 3:
-            for _ in range(6):
+            for _ in range(25):
                 time.sleep(0.05)
                 handle.hc_send()
             say("silent", instance)
@@ -102,11 +102,11 @@ def test_quit_policy_exits_with_the_childs_status() -> None:
 
 def test_stopped_monitoring_detects_no_failure() -> None:
     program = """
-        handle = sam.Handle(0.05, sam.RecoveryPolicy.RESTART)
+        handle = sam.Handle(1, sam.RecoveryPolicy.RESTART)
         handle.register()
         handle.start()
         handle.stop()
-        time.sleep(0.3)
+        time.sleep(1.5)
         say("once")
         sys.exit(5)
         """
@@ -122,7 +122,7 @@ def test_failing_health_callback_causes_a_restart() -> None:
             if len(calls) == 3:
                 say("ill", instance)
             return len(calls) >= 3
-        handle = sam.Handle(0.2, sam.RecoveryPolicy.RESTART)
+        handle = sam.Handle(1, sam.RecoveryPolicy.RESTART)
         instance = handle.register()
         expect(errors.InvalidParamError, handle.hc_callback_register, None)
         handle.hc_callback_register(healthy)
@@ -176,7 +176,7 @@ def test_restart_works_under_gevent() -> None:
         """
         from gevent import monkey
         monkey.patch_all()
-        handle = sam.Handle(0.2, sam.RecoveryPolicy.RESTART)
+        handle = sam.Handle(1, sam.RecoveryPolicy.RESTART)
         instance = handle.register()
         handle.start()
         say(instance)

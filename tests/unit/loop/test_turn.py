@@ -35,14 +35,12 @@ class Disk:
 class Ring:
     """Three drivers without clients."""
 
-    def __init__(self, settings: Settings, security: Security | None) -> None:
+    def __init__(self, settings: Settings, security: Security | None, kind: Any = "udpu") -> None:
         port = free_port()
         self.drivers: dict[int, Driver] = {}
         self.log: list[str] = []
         for nodeid in MEMBERS:
-            network = NetworkSettings(
-                "udpu", nodeid, MEMBERS[nodeid], port, members=MEMBERS, security=security
-            )
+            network = NetworkSettings(kind, nodeid, MEMBERS[nodeid], port, members=MEMBERS, security=security)
             transport = create_transport(network, lambda priority, text: self.log.append(text))
             self.drivers[nodeid] = Driver(
                 lambda buffers, nodeid=nodeid: Executive(  # type: ignore[misc]

@@ -19,8 +19,12 @@ from aisexec.totem.types import LOG_WARNING
 TIMEOUT = 10.0
 """Seconds to wait for an expected event."""
 
-# Each test run, and each cluster in it, uses its own ports.
-_ports = itertools.count(20000 + os.getpid() % 2000 * 20, 4)
+# A port is free between the check and its use only if no other xdist worker tries it, so the workers take
+# turns in the range. Separate runs start at different places. The kernel assigns only ports above the range.
+_WORKERS_MAX, _STEP = 16, 4
+_worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % _WORKERS_MAX
+_own_ports = range(10000 + _STEP * _worker, 32000, _STEP * _WORKERS_MAX)
+_ports = itertools.islice(itertools.cycle(_own_ports), os.getpid() % len(_own_ports), None)
 
 
 def free_port() -> int:

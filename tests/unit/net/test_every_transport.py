@@ -1,4 +1,7 @@
-"""Tests of the behaviour common to all transports, with and without encryption, on loopback sockets."""
+"""Tests of the behaviour common to all transports, with and without encryption, on loopback sockets.
+
+The iba transport runs on a fake network here, and on the real libraries in tests/vm/test_rdma.py.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ import pytest
 from aisexec.net.base import LinkChange
 from aisexec.net.knet.settings import Crypto, KnetSettings, LinkMode, LinkSettings
 from aisexec.net.settings import NetworkSettings, Security
+from tests.unit.net.rdma.fake import three_nodes, use_any_network
 from tests.unit.net.support import Node, frame, free_port
 
 TOKEN, MCAST, JOIN = 0, 1, 3
@@ -42,6 +46,11 @@ def knet(mode: LinkMode, *, sealed: bool) -> dict[int, KnetSettings]:
     return {nodeid: KnetSettings(nodeid, links, mode, crypto, small_buffers=True) for nodeid in (1, 2, 3)}
 
 
+def iba(*, multicast: bool, sealed: bool) -> dict[int, NetworkSettings]:
+    """Return settings for three nodes."""
+    return three_nodes(multicast=multicast, security=Security("aes256", KEY, "a file") if sealed else None)
+
+
 KINDS = {
     "udp": lambda: udp("udp", sealed=False),
     "udp sealed": lambda: udp("udp", sealed=True),
@@ -51,14 +60,19 @@ KINDS = {
     "knet sealed": lambda: knet("passive", sealed=True),
     "knet active": lambda: knet("active", sealed=True),
     "knet rr": lambda: knet("rr", sealed=True),
+    "iba": lambda: iba(multicast=False, sealed=False),
+    "iba sealed": lambda: iba(multicast=False, sealed=True),
+    "iba multicast": lambda: iba(multicast=True, sealed=False),
+    "iba multicast sealed": lambda: iba(multicast=True, sealed=True),
 }
 
 Nodes = Mapping[int, Node]
 
 
 @pytest.fixture(params=KINDS)
-def nodes(request: pytest.FixtureRequest) -> Iterator[Nodes]:
+def nodes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
     """Three connected nodes with empty lists of received frames."""
+    use_any_network(monkeypatch)
     settings: Mapping[int, NetworkSettings | KnetSettings] = KINDS[request.param]()  # type: ignore[assignment]
     made = {nodeid: Node(each) for nodeid, each in settings.items()}  # type: ignore[arg-type]
     for node in made.values():

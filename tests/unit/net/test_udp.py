@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.exit_codes import ExitCode
-from aisexec.net import datagram
+from aisexec.net import single_link
 from aisexec.net.base import NetError
 from aisexec.net.settings import NetworkSettings
 from aisexec.net.sockets import set_multicast_sender
@@ -90,7 +90,7 @@ def test_socket_options(cluster: Cluster) -> None:
 def test_second_daemon_on_same_address_is_rejected(
     settings: NetworkSettings, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
+    monkeypatch.setattr(single_link, "BIND_PAUSE", 0.0001)
     with pytest.raises(NetError, match="Another program uses the port") as caught:
         Node(settings).start()
     assert caught.value.exit_code == ExitCode.FAILURE

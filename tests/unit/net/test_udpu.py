@@ -13,7 +13,7 @@ import gevent
 import pytest
 
 from aisexec.exit_codes import ExitCode
-from aisexec.net import datagram
+from aisexec.net import datagram, single_link
 from aisexec.net.base import LinkChange, NetError
 from aisexec.net.limits import BIND_RETRIES, OWN_FRAMES_MAX, REPORT_INTERVAL, SEND_FAILURES_WARNED
 from aisexec.net.settings import NetworkSettings
@@ -261,7 +261,7 @@ def test_sockets_request_priority_and_buffers(cluster: Cluster) -> None:
 def test_bind_retries_while_port_is_in_use(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(datagram, "BIND_PAUSE", 0.001)
+    monkeypatch.setattr(single_link, "BIND_PAUSE", 0.001)
     holder = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     holder.bind(("127.0.0.11", settings.port))
     node = Node(settings)
@@ -283,7 +283,7 @@ def test_bind_retries_while_port_is_in_use(
 def test_bind_fails_if_port_stays_in_use(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
+    monkeypatch.setattr(single_link, "BIND_PAUSE", 0.0001)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as holder:
         holder.bind(("127.0.0.11", settings.port))
         node = Node(settings)
@@ -308,7 +308,7 @@ def test_missing_address_or_interface_only_warns(settings: NetworkSettings, miss
 def test_link_local_address_needs_interface(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
+    monkeypatch.setattr(single_link, "BIND_PAUSE", 0.0001)
     with pytest.raises(NetError, match="fe80::77") as caught:
         Node(replace(settings, local_address="fe80::77", members={1: "fe80::77"})).start()
     assert caught.value.exit_code == ExitCode.FATAL_ERROR

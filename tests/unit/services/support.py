@@ -66,6 +66,7 @@ class StageContext:
         self.condemned: list[tuple[int, str]] = []
         self.outdated: list[int] = []
         self.known_off: list[int] = []
+        self.awaited_nodes = frozenset[int]()
 
     @property
     def rotation_began_at(self) -> float:
@@ -115,6 +116,8 @@ class StageContext:
     def event(self, client: int, *parts: Buffer) -> None:
         self.events.append((client, b"".join(parts)))
 
+    def pace_sync(self) -> None: ...
+
     def event_at_once(self, client: int, *parts: Buffer) -> None:
         self.event(client, *parts)
 
@@ -150,6 +153,10 @@ class StageContext:
 
     def store_expected_votes(self, votes: int) -> None:
         self.stored_votes.append(votes)
+
+    def stop_awaiting(self, off) -> None:
+        if self.awaited_nodes <= off:
+            self.awaited_nodes = frozenset()
 
     def expect_exit(self, nodeid: int, by: str) -> None:
         self.condemned.append((nodeid, by))

@@ -1,4 +1,4 @@
-"""Runs `aisexec-lck run` without a cluster. Its arguments are LOCK COMMAND...
+"""Runs `aisctl lock run` without a cluster. Its arguments are LOCK COMMAND...
 
 LOCK is a file descriptor that stands in for the lock's connection. Data or EOF on it means the lock is lost.
 """
@@ -13,7 +13,7 @@ from tools.lck_run import Command, GuardKilledError, LostError, forwarding_signa
 
 class Lock:
     def __init__(self, fd):
-        self.fd = fd
+        self.fd, self.handle = fd, self
         os.set_inheritable(fd, False)
 
     def fileno(self):

@@ -1,13 +1,17 @@
 """The status output of aisexec-amf, and its detection of completed administrative commands."""
 
 import json
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
+from aisexec.services.definitions.warning import WARNING_KEY
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
-from libais.errors import NotExistError
+from libais.errors import InvalidParamError, NotExistError
 from tools.amf.admin_commands import is_done
-from tools.amf.command import main, of_entity, with_assignments
+from tools.amf.command import OLD_DAEMON, main, of_entity, with_assignments
+from tools.amf.command import status as show_status
 from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, health, health_summary
 
 ON, OFF = Operational.ENABLED, Operational.DISABLED
@@ -192,3 +196,20 @@ def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, caps
     assert capsys.readouterr().out == ""
     main_file.unlink()
     assert main(["check", str(new)]) == 1
+
+
+def test_status_of_an_older_daemon_shows_its_warnings(monkeypatch, capsys):
+    def unknown_request():
+        raise InvalidParamError("health")
+
+    def get(key):
+        if key != WARNING_KEY:
+            raise NotExistError(key)
+        return SimpleNamespace(plain="amf.conf on beta differs")
+
+    monkeypatch.setattr("libais.cmap.Handle", lambda: nullcontext(SimpleNamespace(get=get)))
+    amf = SimpleNamespace(entities=lambda: [CLUSTER], health=unknown_request)
+    show_status(amf, SimpleNamespace(entity=None, json=False, watch=False))
+    assert capsys.readouterr().out.splitlines()[1] == "Warning: amf.conf on beta differs"
+    show_status(amf, SimpleNamespace(entity=None, json=True, watch=False))
+    assert json.loads(capsys.readouterr().out)["warnings"] == ["amf.conf on beta differs", OLD_DAEMON]

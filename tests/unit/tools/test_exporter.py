@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
@@ -32,7 +33,8 @@ from tools.exporter.metrics import FACTS, OTHERS, PROGRAMS_MAX, of_reading
 from tools.exporter.report import moment
 from tools.exporter.server import Answer, Server
 from tools.exporter.statistics import STATISTICS
-from tools.exporter.watcher import Watcher
+from tools.exporter.watcher import STALE_AFTER, Watcher
+from tools.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from tools.top import state
 from tools.top.kinds import Kind
 from tools.top.state import COUNTERS, Client, Node, Reading
@@ -42,10 +44,25 @@ ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "left", ("10.0.0.2",), 3, 1)
 UGLY = '<b onclick="x">\\\n"quoted" \udcff'
 """A hostile name. Its last character is how cmap represents a byte that is not UTF-8."""
+HEALTH = ClusterHealth(
+    "lab",
+    "one",
+    True,
+    (NodeHealth("one", 1, NodeState.ONLINE), NodeHealth("two", 2, NodeState.LOST)),
+    (
+        ServiceHealth("web", Health.HEALTHY, active=("one",), standby=("three",)),
+        ServiceHealth("old", Health.STOPPED),
+        ServiceHealth("mail", Health.DEGRADED),
+        ServiceHealth("vm", Health.UNKNOWN),
+        ServiceHealth("db", Health.FAILED, UGLY, "Promote it.", may_lose_data=True),
+    ),
+)
 
 
 def reading(*nodes: Node, clients: tuple[Client, ...] = ()) -> Reading:
-    return Reading(1.0, 1e6, nodes, quorate=True, ring_id=RingId(1, 7), cluster="lab", clients=clients)
+    return Reading(
+        1.0, 1e6, nodes, quorate=True, ring_id=RingId(1, 7), cluster="lab", clients=clients, health=HEALTH
+    )
 
 
 class Collector:
@@ -91,6 +108,45 @@ def test_membership_and_figures_have_units_and_labels() -> None:
     assert {key: value for key, value in found.items() if key[0].startswith("link_")} == {
         ("link_latency_seconds", ("1", "two", "2")): 0.000378
     }
+
+
+def test_health_metrics_repeat_the_model() -> None:
+    found = samples(scraped(reading(ONE, TWO)))
+
+    def current(metric: str) -> set[tuple[str, ...]]:
+        return {labels for (name, labels), value in found.items() if name == metric and value == 1}
+
+    assert current("cluster_health") == {("failed",)}
+    assert current("durable_health") == {("healthy",)}
+    assert current("node_state") == {("one", "1", "online"), ("two", "2", "lost")}
+    assert current("service_health") == {(each.name, each.state) for each in HEALTH.services}
+    assert found["service_health", ("web", "failed")] == 0
+    assert current("service_role") == {("one", "active", "web"), ("three", "standby", "web")}
+    assert [found["service_state", (each.name,)] for each in HEALTH.services] == [0, 0, 1, 2, 2]
+
+
+def test_page_data_is_marked_stale_without_a_current_reading(tmp_path: Path) -> None:
+    watcher, timeline = Watcher(History(tmp_path / "history")), Timeline()
+
+    def new_page() -> dict[str, Any]:
+        batch = next(watcher.changes(0))
+        assert list(batch)[-1] == "stale", "the page draws the health when this arrives"
+        return {name: json.loads(text) for name, text in batch.items()}
+
+    assert new_page() == {"stale": "waiting for the daemon's first response"}
+    timeline.take(replace(reading(ONE, TWO), counters=dict.fromkeys(COUNTERS, 0)))
+    watcher._take(timeline)
+    watcher._read_at += 3600  # a slow test must not make the reading stale
+    page = new_page()
+    assert page["stale"] == ""
+    assert [each["name"] for each in page["health"]["services"]] == ["db", "vm", "mail", "web", "old"]
+    assert page["health"]["services"][0]["may_lose_data"]
+    watcher._read_at = time.monotonic() - STALE_AFTER - 1
+    assert new_page()["stale"] == "the daemon is not responding"
+    timeline.lost(time.time())
+    watcher._take(timeline)
+    assert new_page()["stale"] == "the daemon is not running on this node"
+    assert new_page()["health"] == page["health"]
 
 
 def test_histograms_always_have_the_same_buckets() -> None:
@@ -178,13 +234,22 @@ ILL: dict[str, str] = {
     'votes_expected{instance="b"}': "3x80",
     'cluster_info{instance="a",cluster="shop"}': "1x80",
     'cluster_info{instance="b",cluster="shop"}': "1x80",
-    'amf_services_without_active{instance="b"}': "1x80",
+    'service_health{instance="b",service="db",state="failed"}': "1x80",
+    'service_health{instance="b",service="web",state="degraded"}': "1x80",
+    'service_health{instance="a",service="mail",state="unknown"}': "1x80",
+    'service_health{instance="b",service="mail",state="unknown"}': "1x80",
+    # Another node knows the state of this service.
+    'service_health{instance="a",service="web",state="unknown"}': "1x80",
+    'service_health{instance="b",service="web",state="unknown"}': "0x80",
+    'cluster_health{instance="b",state="degraded"}': "1x40 0x39",
+    'cluster_health{instance="b",state="failed"}': "0x40 1x39",
     "up": "0x80",
     'up{instance="c"}': "1x20 _x60",
-    'node_joined{instance="b",node="2"}': "0x80",
+    'node_state{instance="b",node="2",state="lost"}': "1x80",
+    'node_state{instance="b",node="3",state="lost"}': "0x80",
     'node_joined{instance="b",node="3"}': "1x80",
     # This instance is itself partitioned.
-    'node_joined{instance="a",node="3"}': "0x80",
+    'node_state{instance="a",node="3",state="unknown"}': "1x80",
     'link_up{instance="b",node="3",link="1"}': "0x80",
     'link_changes_total{node="3",link="1",state="down"}': "0+1x80",
     'totem_token_losses_total{state="operational"}': "0+1x80",

@@ -1,4 +1,4 @@
-"""When `aisexec-lck run` considers its lease expired if the daemon does not answer."""
+"""When `aisctl lock run` considers its lease expired if the daemon does not answer."""
 
 from types import SimpleNamespace
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim.rehearsal.main import main
-from aisexec.sim.rehearsal.options import FOUND, USAGE
+from aisexec.sim.rehearsal.main import WorkerPool, main
+from aisexec.sim.rehearsal.options import FOUND, INCOMPLETE, USAGE
 
 CLUSTER = """\
 totem {
@@ -50,6 +50,21 @@ def test_amf_conf_is_read_from_the_same_directory(file: Path, capsys: pytest.Cap
     actual = json.loads(capsys.readouterr().out)
     assert [service["name"] for service in actual["services"]] == ["db"]
     assert actual["runs"] <= actual["runs_wanted"]
+
+
+def test_incomplete_run_says_so_and_claims_no_figures(
+    file: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    perform = WorkerPool.perform
+    monkeypatch.setattr(
+        WorkerPool, "perform", lambda pool, tasks, word: perform(pool, tasks, word) if word == "start" else {}
+    )
+    assert main(["-c", str(file), *QUICK]) == INCOMPLETE
+    text = capsys.readouterr().out
+    assert "INCOMPLETE" in text
+    assert "unknown" in text
+    assert " 0 s" not in text
+    assert "none found" not in text
 
 
 def test_report_and_picture_are_produced_within_the_time_limit(

@@ -12,7 +12,8 @@ import pytest
 OURS = {
     "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options", "aisexec_ipc._event_batch",
     "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.client",
-    "aisexec_ipc.connection", "aisexec_ipc.errors", "aisexec_ipc.layout", "aisexec_ipc.layouts",
+    "aisexec_ipc.connection", "aisexec_ipc.deadline", "aisexec_ipc.errors", "aisexec_ipc.layout",
+    "aisexec_ipc.layouts",
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
     "aisexec_ipc.limits", "aisexec_ipc.structure", "aisexec_ipc.waiting", "libais._cmap_iteration",
     "libais._cmap_keys", "libais._cmap_mapping", "libais._cmap_types", "libais._handle", "libais._iteration",
@@ -26,14 +27,15 @@ COMMANDS = {
     "quorumtool": {
         "aisexec_tools.corosync.connections", "aisexec_tools.corosync.quorum_report",
         "aisexec_tools.corosync.quorum_state", "aisexec_ipc.layouts.cfg", "aisexec_ipc.layouts.quorum",
-        "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais.quorum", "libais.votequorum",
+        "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais._threads", "libais.quorum",
+        "libais.votequorum",
     },
 }  # fmt: skip
 
 PYTHONS = {
     "abc", "array", "collections", "contextlib", "cython_runtime", "enum", "errno", "functools", "importlib",
     "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal", "socket",
-    "copyreg", "re", "struct", "threading", "types", "typing", "warnings", "weakref",
+    "contextvars", "copyreg", "re", "struct", "threading", "types", "typing", "warnings", "weakref",
 }  # fmt: skip
 """The allowed standard library modules. Their private helper modules are not listed."""
 

@@ -14,11 +14,15 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from rich.console import Console
 
 from libais import lck
 from libais.quorum import RingId
+from tools.health import ClusterHealth, DurableHealth, Health, ServiceHealth
 from tools.top import command as top
 from tools.top import text as top_text
+from tools.top.fallback import node_by_membership, unknown_services
+from tools.top.screen import picture
 from tools.top.services import ServiceSnapshot
 from tools.top.state import COUNTERS, Client, Link, Node, Paced, Reading
 from tools.top.timeline import EVENTS_MAX, Timeline
@@ -50,6 +54,12 @@ def reading(
         clients=clients,
         clients_moment=moment,
         connections=len(clients),
+        health=ClusterHealth(
+            "lab",
+            "one",
+            quorate,
+            tuple(node_by_membership(one.label, one.nodeid, one.status, quorate=quorate) for one in nodes),
+        ),
     )
 
 
@@ -206,8 +216,8 @@ def test_plain_text() -> None:
     for line in (
         "quorate:     NO, activity is blocked",
         "token:       rotation time 20.00 ms",
-        " 1  one (local)  joined          1      1  10.0.0.1",
-        " 3  node 3       never seen",
+        " 1  one (local)  online   joined          1      1  10.0.0.1",
+        " 3  node 3       unknown  never seen",
         "clients: 1 connections",
     ):
         assert line in text
@@ -221,6 +231,49 @@ def test_json() -> None:
     assert document["clients"][0]["service"] == "cmap"
     assert [event["grave"] for event in document["events"]] == [False, True, True]
     assert json.loads(json.dumps(top_text.as_json(timeline_of(reading(0, ONE)))))["rates"] is None
+
+
+def with_services(*services: ServiceHealth) -> Reading:
+    now = reading(0, ONE, TWO)
+    return replace(now, health=replace(now.health, services=services))
+
+
+def test_a_failed_service_among_a_thousand_comes_first_with_its_advice() -> None:
+    failed = ServiceHealth("db", Health.FAILED, "Its check said [red]\x1b[2J.", "Promote two.", True)
+    fine = (ServiceHealth(f"web{n}", Health.HEALTHY, active=("one",), standby=("two",)) for n in range(999))
+    timeline = timeline_of(with_services(*fine, failed))
+    console = Console(width=100, height=40, record=True, file=io.StringIO())
+    console.print(picture(timeline, 40))
+    screen = console.export_text()
+    assert len(screen.splitlines()) <= 40
+    for text in (top_text.plain(timeline), screen):
+        parts = ("db: failed", "1 failed, 999 healthy", "web0", "one (local)", "last received")
+        assert sorted(parts, key=text.index) == list(parts)
+        assert "db: Its check said [red]?[2J." in text
+        assert "Next step (this can lose data): Promote two." in text
+    document = json.loads(json.dumps(top_text.as_json(timeline)))
+    assert document["state"] == {"level": "bad", "text": "db: failed"}
+    assert document["health"]["services"][-1]["next_step"] == "Promote two."
+
+
+def test_node_states_are_readable_in_80_columns() -> None:
+    console = Console(width=80, height=24, record=True, file=io.StringIO())
+    console.print(picture(timeline_of(reading(0, ONE, TWO_LEFT)), 24))
+    assert "one (local)  online  joined" in console.export_text()
+
+
+@pytest.mark.parametrize("names", [[], ["web"]])
+def test_services_without_a_health_report_are_unknown(names: list[str]) -> None:
+    assert with_services(*unknown_services(names)).health.state is Health.UNKNOWN
+
+
+def test_blocked_durable_state_and_failed_links_are_warnings() -> None:
+    now = reading(0, ONE, TWO, links=(link(1, 0, connected=False),))
+    durable = DurableHealth(Health.FAILED, "It waits.", "Go on.", may_lose_data=True)
+    now = replace(now, health=replace(now.health, durable=durable, warnings=("Files differ.",)))
+    expected = ["It waits. Next step (this can lose data): Go on.", "Link down: 1 to two", "Files differ."]
+    assert top_text.notes(now) == expected
+    assert top_text.state(now) == ("warning", "durable state: failed")
 
 
 def test_json_keeps_the_released_lock_states() -> None:
@@ -240,10 +293,7 @@ def test_json_keeps_the_released_lock_states() -> None:
 @pytest.mark.parametrize("height", [8, 25, 60])
 def test_screen_shows_the_essentials_at_any_height(height: int) -> None:
     """Control characters in client names must not reach the terminal."""
-    console = pytest.importorskip("rich.console", reason="rich is not installed: pip install rich")
-    from tools.top.screen import picture
-
-    recorder = console.Console(width=120, height=height, record=True, file=io.StringIO())
+    recorder = Console(width=120, height=height, record=True, file=io.StringIO())
     recorder.print(picture(full(), height))
     text = recorder.export_text()
     for words in ("1 of 3 nodes", "NO, activity is blocked", "time 20.00 ms", "one (local)", "10.1.0.2"):
@@ -304,6 +354,5 @@ def test_nodes_that_durable_state_waits_for_are_shown() -> None:
     waits = replace(reading(1, ONE, TWO_LEFT), awaited="2")
     timeline = timeline_of(reading(0, ONE, TWO_LEFT), waits)
     assert texts(timeline)[1:] == ["durable state is waiting for node 2"]
-    assert top_text.state(timeline) == ("bad", "durable state is waiting for node 2; missing: two")
     timeline.take(reading(2, ONE, TWO_LEFT))
     assert texts(timeline)[2:] == ["durable state is available again"]

@@ -47,6 +47,7 @@ NOT_COMPARED = {
     "wants_staged",
     "visit",
     "on_frame",
+    "on_ring_lost",
     "take_own_frames",
 }
 

@@ -24,8 +24,9 @@ MAY_IMPORT = {
     "runner": {*BASE, "table", "drivers"},
     "cluster": {*BASE, "table", "codec", "drivers", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
-    "admin": {*BASE, "table", "cluster"},
-    "engine": {*BASE, "table", "codec", "runner", "cluster", "api", "admin"},
+    "health": {*BASE, "table", "cluster"},
+    "admin": {*BASE, "table", "cluster", "health"},
+    "engine": {*BASE, "table", "codec", "runner", "cluster", "api", "health", "admin"},
 }
 
 each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))

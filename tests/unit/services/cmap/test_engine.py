@@ -11,6 +11,7 @@ from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX, CMAP_TRACKS_PER_CLIEN
 from aisexec.services.base import Client
 from aisexec.services.cmap import requests as cmap_requests
 from aisexec.services.cmap import runtime_keys
+from aisexec.services.cmap.configuration_keys import apply_keys
 from aisexec.services.cmap.engine import Cmap
 from aisexec.services.messages import CMAP_MCAST
 from aisexec.services.options import ExecutiveOptions
@@ -156,6 +157,46 @@ def test_only_root_can_see_totem_key() -> None:
         listed = stage.handle(CmapRequest.ITER_NEXT, begun.handle)
         errors = [stage.error(CmapRequest.ITER_NEXT, listed) for _ in range(4)]
         assert errors.count(CsError.OK) == seen
+
+
+def test_only_root_can_see_or_change_fence_settings() -> None:
+    """They may contain passwords, and they name commands that run as root."""
+    stage = Stage()
+    secret = ("amf.fence", "amf.fence_device.0.agent", "amf.fence_device.0.node.0", "nodelist.node.0.fence")
+    for key in (*secret, "amf.fence_required"):
+        stage.context.map.set(key, text("secret"))
+    stage.client = stage.client._replace(uid=1000)
+    for key in secret:
+        assert stage.error(CmapRequest.GET, stage.get(key.encode(), 64)) is CsError.NOT_EXIST
+        assert stage.error(CmapRequest.SET, stage.set(key.encode(), b"1", ValueType.U8)) is CsError.ACCESS
+    begun = cmap.HANDLE_RESPONSE.unpack(
+        stage.ask(CmapRequest.ITER_INIT, stage.named(CmapRequest.ITER_INIT, b"amf."))
+    )
+    listed = stage.handle(CmapRequest.ITER_NEXT, begun.handle)
+    assert [stage.error(CmapRequest.ITER_NEXT, listed) for _ in range(2)] == [CsError.OK, CsError.NO_SECTIONS]
+
+
+@pytest.mark.parametrize("uid", [0, 1000])
+def test_only_root_can_track_fence_settings(uid: int) -> None:
+    stage = Stage()
+    stage.client = stage.client._replace(uid=uid)
+    every_change_below = 15
+    for prefix in (b"amf.", b"nodelist."):
+        assert stage.error(CmapRequest.TRACK_ADD, stage.track(prefix, every_change_below)) is CsError.OK
+    secret = ("amf.fence", "amf.fence_device.0.agent", "amf.fence_device.0.node.0", "nodelist.node.0.fence")
+    for value in ("password=hunter2", "password=hunter2b"):
+        apply_keys(stage.context.map, dict.fromkeys(secret, text(value)))
+    apply_keys(stage.context.map, {"amf.fence_required": text("no")})
+    revealing = [b"hunter2" in event for _, event in stage.context.events]
+    assert revealing == [True] * (0 if uid else 3 * len(secret)) + [False]
+
+
+@pytest.mark.parametrize("key", ["amf.fence", "lck.opens", "ckpt.durable", "evt.channels", "msg.partition"])
+def test_reload_removes_a_key_that_has_left_the_file(key: str) -> None:
+    values = Stage().context.map
+    values.set(key, text("old"))
+    apply_keys(values, {})
+    assert key not in values
 
 
 # Limits.

@@ -7,7 +7,7 @@ import pytest
 from aisexec.services.base import AnomalyError
 from aisexec.services.lck import codec, messages
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.ledger.engine import Claim
+from aisexec.services.ledger.messages import Claim
 from aisexec.services.serials import Key
 
 TIME = 0x0102030405060708

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.services.exchange import Origin, State, pack_state
+from aisexec.services.exchange import Origin, State, Version, pack_state
 from aisexec.services.lck.codec import Function, encode
-from aisexec.services.lck.messages import SERVICE, LockRequest, Open
+from aisexec.services.lck.messages import SERVICE, Entry, LockRequest, Open
+from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lease_length import STOPPING
 from aisexec.services.ledger.engine import NoLedger
 from aisexec.services.messages import EXEC_HEADER, exec_id
@@ -17,6 +18,7 @@ from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
+from tests.unit.services.lck.support import EX, Locks
 from tests.unit.services.lck.test_requests import SECOND, LockClient, Node, outcomes
 
 AHEAD = 3600 * SECOND
@@ -118,3 +120,31 @@ def test_rejected_request_is_included_in_the_state_exchange():
     node = Survivor(LckFlag.NO_QUEUE)
     assert not node.lck.table.locks
     assert [entry.lock.key for entry in node.lck._entries() if entry.lock] == [(2, 2)]
+
+
+def after_dropping_the_lock_of_node_2(present):
+    """Return the table, its quarantine, and node 1's lock, which a merge has preferred to that of node 2."""
+    theirs, ours = Locks(1, 2).ask(2, EX), Locks(1, 2)
+    lock = ours.ask(1, EX)
+    ours.table.present = frozenset(present)
+    quarantine = Quarantine(ours.table)
+    quarantine.on_merge([Version(4, frozenset(present - {1}), [Entry(b"r", theirs.opened, theirs)])])
+    quarantine.on_synchronised(0.0)
+    return ours.table, quarantine, lock
+
+
+def test_dropped_lock_of_an_absent_node_is_passed_on_as_a_request():
+    _, quarantine, lock = after_dropping_the_lock_of_node_2({1, 3})
+    assert quarantine.withholds(lock, 2 * STOPPING)
+    assert [(one.lock.key.nodeid, one.lock.number) for one in quarantine.extra_entries({1, 3})] == [(2, 0)]
+
+
+@pytest.mark.parametrize("was_told", [False, True])
+def test_dropped_lock_stays_in_doubt_if_its_node_is_lost_before_it_has_installed_the_merge(was_told):
+    table, quarantine, lock = after_dropping_the_lock_of_node_2({1, 2})
+    if was_told:
+        quarantine.on_all_synchronised()
+    assert len(list(quarantine.extra_entries({1}))) == (not was_told)
+    table.present = frozenset({1})
+    quarantine.on_nodes_lost({2})
+    assert quarantine.withholds(lock, 2 * STOPPING) is not was_told

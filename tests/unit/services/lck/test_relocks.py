@@ -12,7 +12,7 @@ from aisexec.services.lck.codec import Function
 from aisexec.services.lck.limits import LCK_NUMBERS
 from aisexec.services.messages import EXEC_HEADER
 from aisexec_ipc.layouts import lck
-from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckRequest, LckStatus
+from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
 from tests.twins.relocks import RelockRequests as Twin
 from tests.unit.services.lck.test_requests import SECOND, LockClient, Node
 
@@ -93,6 +93,20 @@ def test_expired_lease_disables_the_fast_path(node: Node) -> None:
     node.context.pass_time(60)
     program.take(2)
     assert sent_functions(node)[-1] == Function.REQUEST
+
+
+def test_relock_restarts_a_lease_timer_that_has_found_no_holder(node: Node) -> None:
+    program = holder(node)
+    node.context.away_since = node.context.now
+    program.give(1)
+    node.context.pass_time(1.0)
+    assert not node.lck._lease.is_running
+    program.take(2)
+    assert program.answer().status == LckStatus.GRANTED
+    for _ in range(60):
+        node.context.pass_time(1.0)
+    notices = [lck.LCK_LOST_NOTICE.unpack(event) for _, event in node.context.events]
+    assert [(notice.id, notice.lock) for notice in notices] == [(LckNotice.LOST, 2)]
 
 
 def test_fencing_tokens_increase_across_resources(node: Node) -> None:

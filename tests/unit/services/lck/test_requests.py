@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from aisexec.services.base import Client
+from aisexec.services.deadlines import STALE_MAX
 from aisexec.services.lck.engine import Lck
 from aisexec.services.lck.limits import LCK_CALLS_MAX
 from aisexec.services.ledger.engine import NoLedger
@@ -90,6 +91,16 @@ def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:
     node.deliver()
     assert not node.lck._requests._pending
     assert not len(node.lck._requests._tickets)
+
+
+def test_granted_requests_leave_no_timeouts_behind() -> None:
+    node = Node()
+    clients = [LockClient(node, number, b"r%d" % number) for number in (1, 2)]
+    for _ in range(STALE_MAX):
+        for client in clients:
+            assert client.lock(1, timeout=2**63 - 1).status == LckStatus.GRANTED
+            client.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+    assert len(node.lck._requests._timeouts._heap) < 1.5 * STALE_MAX
 
 
 def ask(program: LockClient, number: int, call: LckRequest = LckRequest.LOCK) -> None:

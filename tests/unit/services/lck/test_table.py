@@ -33,6 +33,16 @@ def test_escalated_request_is_not_overtaken() -> None:
     assert locks.unlock(shared) == []
 
 
+def test_partition_that_keeps_only_its_own_does_not_make_a_shared_lock_exclusive() -> None:
+    locks = Locks(1, 2, 3)
+    locks.table.present = frozenset({1, 2, 3})
+    shared = locks.ask(1, PR)
+    locks.table.set_granting(0, allowed=True, own=True)
+    assert locks.unlock(shared) == []
+    assert locks.now(2, EX, flags=NO_QUEUE) != Result.GRANTED
+    assert locks.now(3, PR) == Result.GRANTED
+
+
 def test_fencing_tokens_increase() -> None:
     locks = Locks(1, 2)
     one = locks.ask(1, EX)

@@ -14,12 +14,14 @@ from aisexec.services.ledger.messages import (
     ConfirmOff,
     EndTerm,
     Hello,
+    LastRing,
     LedgerFile,
     Record,
     Stored,
     TermId,
     Use,
 )
+from aisexec.services.ledger.voters import VoterSet
 
 FORMAT_1 = (
     b'{"format": 1, "new_disk": false, "relied": {"lease_ms": 3200, "unleased": [], "needed": 2, "level": 1, '
@@ -29,7 +31,10 @@ FORMAT_1 = (
 RECORD = Record(23000, Use.SERVICES, 2, 1, 9, 4)
 CONTENTS = LedgerFile({2: RECORD}, Record(3200, Use.NONE, 2, 1, 7, 0))
 TERM = TermId(12, 1_800_000_000_000_000_000)
-HELLO = Hello(16, TERM, frozenset({3}), True, {2: RECORD}, {2: Absence(900, Use.LOCKS, True, False)})
+HELLO = Hello(
+    16, TERM, frozenset({3}), True, {2: RECORD}, {2: Absence(900, Use.LOCKS, True, False)},
+    voters=VoterSet(((1, 2), (2, 1)), 4, 3, 1, two_node=True), last_ring=LastRing(12, frozenset({1, 2})),
+)  # fmt: skip
 
 
 def test_file_of_format_1_opens_and_is_written_unchanged():
@@ -75,5 +80,5 @@ def test_hello_ignores_what_a_later_release_appends(more):
 
 
 def test_truncated_hello_is_an_anomaly():
-    with pytest.raises(AnomalyError, match="announces 1 entries"):
+    with pytest.raises(AnomalyError, match="announces 2 entries"):
         codec.decode_hello(codec.encode_hello(HELLO)[:-1])

@@ -2,7 +2,8 @@
 
 import pytest
 
-from aisexec.services.ledger.messages import NO_TERM, Absence, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.messages import NO_TERM, Absence, BeginTerm, Hello, LastRing, Record, TermId, Use
+from aisexec.services.ledger.succession import may_have_rival
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term
 from aisexec.services.ledger.voters import VoterSet
 
@@ -18,8 +19,8 @@ def hello(last=LAST, *, third=SHORT, absence=OFF, escorts=(), new_disk=False):
     return Hello(8, last, frozenset(escorts), new_disk, {1: SHORT, 2: SHORT, 3: third}, absences)
 
 
-def term(hellos, voters=THREE, *, members=None, device=False, lease=False):
-    ring = Ring(frozenset(members or hellos), frozenset(), voters, SHORT)
+def term(hellos, voters=THREE, *, members=None, device=False, lease=False, **options):
+    ring = Ring(frozenset(members or hellos), frozenset(), voters, SHORT, **options)
     return begin_term(BeginTerm(NEXT, device, lease), hellos, ring)
 
 
@@ -50,17 +51,15 @@ def test_corosync_node_is_a_witness_only_if_it_has_stayed(escorts, knowledge):
 
 @pytest.mark.parametrize(
     ("device", "lease", "knowledge"),
-    [(True, True, Knowledge.COVERED), (False, True, Knowledge.INFORMED), (False, False, Knowledge.BLIND)],
+    [(True, True, Knowledge.COVERED), (False, True, Knowledge.BLIND), (False, False, Knowledge.BLIND)],
 )
 def test_quorum_device_is_a_witness_only_if_it_has_voted_without_a_break(device, lease, knowledge):
-    begun = term({1: hello()}, DEVICE, device=device, lease=lease)
-    assert begun.knowledge is knowledge
-    assert begun.may_have_missed_term is not device
+    assert term({1: hello()}, DEVICE, device=device, lease=lease).knowledge is knowledge
 
 
-@pytest.mark.parametrize(("new_disk", "unleased"), [(True, Use.ALL), (False, Use.NONE)])
-def test_quorum_that_depends_on_a_new_disk_needs_proof(new_disk, unleased):
-    assert term({1: hello(NO_TERM, new_disk=new_disk)}, DEVICE).records[3].unleased == unleased
+@pytest.mark.parametrize(("new_disk", "lost_with"), [(True, 1), (False, 0)])
+def test_quorum_that_depends_on_a_new_disk_needs_proof(new_disk, lost_with):
+    assert term({1: hello(NO_TERM, new_disk=new_disk)}, DEVICE).records[3].lost_with == lost_with
 
 
 def test_newer_record_of_one_disk_wins_and_records_of_two_disks_add_up():
@@ -68,3 +67,46 @@ def test_newer_record_of_one_disk_wins_and_records_of_two_disks_add_up():
     new = Record(3200, Use.NONE, 2, 1, disk=7, version=2)
     assert old.join(new) == new.join(old) == new
     assert old.join(new._replace(disk=8))[:2] == (23000, Use.SERVICES)
+
+
+LMS = VoterSet(((1, 1), (2, 1), (3, 1)), expected=5, needed=3, device=2)
+
+
+def test_released_node_may_have_rejoined_the_other_side_of_a_device():
+    hellos = {1: hello()._replace(records={}, absences={2: Absence(4200), 3: OFF})}
+    assert term(hellos, LMS, device=True).absences[3].cleared == Use.ALL
+    assert term(hellos, LMS, lease=True).absences[3].cleared == Use.NONE
+
+
+def test_only_a_blind_term_waits_for_the_timeout_of_the_device():
+    hellos = {1: hello(absence=Absence(4200))}
+    assert term(hellos, DEVICE, device_timeout_ms=10000).absences[3].wait_ms == 14200
+    assert term(hellos, DEVICE, device_timeout_ms=10000, device=True).absences[3].wait_ms == 4200
+
+
+@pytest.mark.parametrize(
+    ("last_rings", "needs_proof"),
+    [
+        ({1: (8, {1, 2, 3}), 2: (8, {1, 2, 3})}, False),
+        ({1: (8, {1, 2})}, False),
+        ({2: (8, {1, 2})}, True),
+        ({1: (8, {1}), 5: (4, {1, 2, 3, 4, 5})}, False),
+        ({3: (8, {1, 2, 3}), 4: (4, {1, 2, 3, 4, 5}), 5: (4, {1, 2, 3, 4, 5})}, True),
+        ({2: (8, {1, 2}), 4: (4, {1, 2, 3, 4, 5})}, True),
+        ({2: (8, {1, 2, 3}), 3: (0, ())}, True),
+        ({3: (0, ()), 4: (0, ()), 5: (0, ())}, True),
+    ],
+)
+def test_with_last_man_standing_only_the_successor_of_the_newest_term_trusts_leases(last_rings, needs_proof):
+    five = VoterSet(tuple((one, 1) for one in range(1, 6)), expected=5, needed=1)
+    records = dict.fromkeys(five.nodes, SHORT._replace(tie_digest=1))
+    hellos = {
+        nodeid: hello(NO_TERM)._replace(records=records, last_ring=LastRing(seq, frozenset(members)))
+        for nodeid, (seq, members) in last_rings.items()
+    }
+    assert may_have_rival(hellos, hellos.keys(), five, lambda last: min(last, default=0)) is needs_proof
+
+
+def test_term_with_a_rival_needs_proof_for_all_absent_nodes():
+    begun = term({1: hello(), 2: hello()}, is_rivalled=True)
+    assert (begun.absences[3].cleared, begun.records[3].unleased) == (Use.NONE, Use.ALL)

@@ -183,3 +183,10 @@ def test_configured_limits_are_enforced_and_reported() -> None:
 
 def test_default_limits_let_one_client_open_every_queue() -> None:
     assert Limits().opens >= Limits().queues
+
+
+def test_message_limit_applies_to_each_priority() -> None:
+    one = FakeClient(nodes_with(messages=u32(1))[0])
+    assert one.open() == OK
+    full = CsError.QUEUE_FULL
+    assert [one.put(b"x", priority=priority) for priority in (0, 0, 1, 1)] == [OK, full, OK, full]

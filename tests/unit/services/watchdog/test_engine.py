@@ -9,7 +9,7 @@ import pytest
 from aisexec.icmap import Icmap, text, u32, u64
 from aisexec.limits import WATCHED_RESOURCES_MAX
 from aisexec.services.machine import NoMachine
-from aisexec.services.watchdog.engine import DEVICE_KEY, TIMEOUT_KEY, Wd
+from aisexec.services.watchdog.engine import DEVICE_KEY, SELF_FENCE_KEY, TIMEOUT_KEY, Condition, Wd
 from tests.unit.services.support import StageContext
 
 SAM = "resources.process.4711."
@@ -22,6 +22,7 @@ class Dog:
         self.timeout = 60
         self.fed: list[float] = []
         self.trained = True
+        self.keep_alive_failures = 0
         self.clock = StageContext()
 
     def set_timeout(self, seconds: int) -> bool:
@@ -246,3 +247,42 @@ def test_a_resource_whose_other_keys_would_be_too_long_is_not_watched() -> None:
     stage.map.client_set(key, text("running"))
     assert stage.map.get(key) == text("running")
     assert stage.has_logged("is not watched: its other keys would be too long")
+
+
+def self_fencing(objections: list[str], times: list[float]) -> Stage:
+    stage = Stage(start=False)
+    stage.map.set(SELF_FENCE_KEY, text("yes"))
+    stage.wd.condition = Condition(lambda: "".join(objections), on_reset_time=times.append)
+    stage.wd.start()
+    return stage
+
+
+def test_self_fencing_opens_and_feeds_the_device_only_without_an_objection() -> None:
+    objections, times = ["the lease has expired"], list[float]()
+    stage = self_fencing(objections, times)
+    stage.wait(3)
+    assert (stage.computer.opened, times) == ([], [])
+    objections.clear()
+    stage.wait(1)
+    assert times[-1] == 12
+    objections.append("a service cannot be stopped")
+    fed = list(stage.dog.fed)
+    stage.wait(3)
+    assert stage.dog.fed == fed
+    assert stage.has_logged("Self-fencing: a service cannot be stopped")
+    objections.clear()
+    stage.map.set(TIMEOUT_KEY, u32(60))
+    stage.wait(1)
+    assert len(stage.dog.fed) > len(fed)
+    assert (stage.dog.timeout, times[-1]) == (6, 12)
+
+
+def test_refused_keepalives_are_logged_and_end_the_promise_of_a_reset() -> None:
+    times: list[float] = []
+    stage = self_fencing([], times)
+    stage.dog.keep_alive_failures += 1
+    stage.wait(0.6)
+    assert stage.has_logged("The watchdog refuses keepalives")
+    assert times[-1] == 0
+    stage.wait(0.5)
+    assert times[-1] == 12

@@ -1,0 +1,97 @@
+"""An operator's day with aisctl, on two real nodes."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.conftest import need
+from tests.harness.cluster import Cluster
+from tests.harness.config_file import Settings
+from tests.harness.node import Node
+from tests.harness.wait import wait_until
+
+TIMEOUT = 60.0
+COMMAND = Path(sys.executable).with_name("aisctl")
+
+AMF = """
+service web {
+    run = /bin/sleep 600
+    environment = PASSWORD=Zq-secret
+    nodes = node1 node2
+}
+service off {
+    run = /bin/sleep 600
+    enabled = no
+}
+"""
+
+
+def aisctl(node: Node, words: str, status: int | None = 0) -> str:
+    """Run aisctl, check its exit status unless that is None, and return its standard output."""
+    program = node.popen([COMMAND, *words.split()], stderr=subprocess.PIPE)
+    shown, errors = program.communicate(timeout=2 * TIMEOUT)
+    assert status in (None, program.returncode), f"{words}: {program.returncode}\n{shown}{errors}"
+    return shown
+
+
+def ask(node: Node, words: str, status: int | None = 0) -> Any:
+    return json.loads(aisctl(node, f"--json {words}", status))
+
+
+@pytest.mark.timeout(300)  # it starts about 30 commands, which is slow on a busy machine
+def test_an_operators_day(tmp_path: Path) -> None:
+    need("aa")
+    with Cluster("aa", tmp_path, Settings(totem={"token": 8000}, quorum={"two_node": 1})) as cluster:
+        first, second = cluster[1], cluster[2]
+        for node in (first, second):
+            (node.directory / "amf.conf").write_text(AMF)
+        assert "not running" in ask(first, "status", 69)["error"]
+        cluster.start()
+        wait_until(
+            lambda: "web      healthy  node1" in aisctl(second, "status", None), TIMEOUT, second.log.text
+        )
+
+        assert aisctl(second, "service move web node2") == "web runs on node2.\n"
+        assert ask(first, "node standby node2")["active"] == {"web": ["node1"]}
+        assert [one["state"] for one in ask(first, "node list")["nodes"]] == ["online", "standby"]
+        assert "web: " in ask(first, "service move web node2", 1)["error"]
+        aisctl(first, "node unstandby 2")
+        assert aisctl(first, "service stop web") == "web is stopped.\n"
+        assert "no service 'node1'" in ask(first, "service stop node1", 1)["error"]
+        assert ask(first, "service start web")["active"] == {"web": ["node1"]}
+        assert aisctl(first, "service restart web") == "web runs on node1.\n"
+        assert "disabled in amf.conf" in ask(first, "service start off", 1)["error"]
+        for words in ("service show web", "service why web", "service history web", "node what-if node1"):
+            shown = aisctl(second, words)
+            assert "node1" in shown
+            assert "saf" not in shown
+
+        aisctl(first, "maintenance on")
+        assert ask(second, "maintenance") == {"cluster": True, "nodes": []}
+        assert "has not stopped" in ask(first, "service stop web", 1)["error"]
+        aisctl(first, "service start web")
+        aisctl(first, "maintenance off")
+
+        assert "--yes" in ask(first, "node confirm-off node2", 64)["error"]
+        assert "still a member" in ask(first, "node confirm-off node2 --yes", 1)["error"]
+        held = json.loads(aisctl(first, f"lock run job -- {COMMAND} lock --json"))["locks"]
+        assert [(one["name"], one["state"]) for one in held] == [("job", "held")]
+        aisctl(first, "lock run job -- /nowhere/program", 127)
+        assert ask(first, "queue") == {"queues": [], "groups": []}
+        assert ask(first, "state")["state"] == "healthy"
+
+        archive = tmp_path / "report.tar.gz"
+        first.run(
+            ["env", f"COROSYNC_MAIN_CONFIG_FILE={first.configuration}", COMMAND, "report", archive], TIMEOUT
+        )
+        with tarfile.open(archive) as tar:
+            files = {Path(one.name).name: file.read() for one in tar if (file := tar.extractfile(one))}
+        assert b"PASSWORD=***" in files["amf.conf"]
+        assert not [name for name, data in files.items() if b"Zq-secret" in data]

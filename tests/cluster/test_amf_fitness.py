@@ -1,0 +1,143 @@
+"""Links, node checks and missing systemd units on real nodes. The ring uses eth0, and the service eth1."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import need
+from tests.harness.cluster import Cluster, prefix
+from tests.harness.config_file import Settings
+from tests.harness.wait import wait_until
+from tools.lab import Network
+
+TIMEOUT = 30.0
+
+
+class Pair:
+    """Two nodes with two networks."""
+
+    def __init__(self, directory: Path) -> None:
+        settings = Settings(totem={"token": 3000, "token_coefficient": 0})
+        self.network = Network(prefix(), links=2)
+        self.cluster = Cluster("aa", directory, settings, self.network)
+        self.nodes = self.cluster.nodes
+        self.virtual = f"{self.network.subnets[1]}.100"
+
+    def configure(self, text: str) -> None:
+        for node in self.nodes.values():
+            (node.directory / "amf.conf").write_text(text.replace("VIRTUAL", self.virtual))
+
+    def wait(self, condition: Callable[[], object]) -> None:
+        wait_until(
+            condition, TIMEOUT, lambda: "\n".join(one.log.text(0)[-3000:] for one in self.nodes.values())
+        )
+
+    def logged(self, text: str) -> int:
+        """Return how often node 2 has logged a text."""
+        return self.nodes[2].log.text(0).count(text)
+
+    def wait_for_address(self, *numbers: int) -> None:
+        def holders() -> tuple[int, ...]:
+            return tuple(
+                n for n, node in self.nodes.items() if f" {self.virtual}/" in node.host.ip("address")
+            )
+
+        self.wait(lambda: holders() == numbers)
+
+    def plug(self, number: int, device: str, port: str) -> None:
+        """Give a node another interface on the second network."""
+        switch, host = self.network.switch, self.nodes[number].host
+        switch.ip("link", "add", port, "type", "veth", "peer", "name", device, "netns", host.name)
+        switch.ip("link", "set", port, "master", "switch1", "up")
+        host.ip("link", "set", device, "up")
+
+
+@pytest.fixture
+def pair(tmp_path: Path) -> Iterator[Pair]:
+    need("aa")
+    pair = Pair(tmp_path)
+    try:
+        yield pair
+    finally:
+        pair.cluster.close()
+
+
+def test_address_follows_carrier_and_returns_to_a_recreated_device(pair: Pair) -> None:
+    pair.configure("service web {\n run = /bin/sleep 1000\n address = VIRTUAL/24 eth1\n}\n")
+    pair.cluster.start()
+    pair.wait_for_address(1)
+    pair.wait(lambda: pair.logged("web on node1: active"))
+    pair.network.switch.ip("link", "set", "port1.1", "down")
+    pair.wait_for_address(2)
+    pair.wait(lambda: pair.logged("eth1 has no carrier") and pair.logged("web on node2: active"))
+    pair.nodes[2].host.ip("link", "delete", "eth1")
+    pair.wait(lambda: pair.logged("there is no network device eth1"))
+    pair.plug(2, "eth1", "port2.1")
+    pair.wait_for_address(2)
+    pair.network.switch.ip("link", "set", "port1.1", "up")
+    pair.wait(lambda: pair.logged("the node is fit again") == 2)
+    assert pair.logged("web on node2: active") == 1, "the service has kept running"
+    pair.nodes[2].host.ip("link", "set", "eth1", "down")
+    pair.wait_for_address(1)
+
+
+def test_node_checks_move_a_service_and_changing_checks_restarts_nothing(pair: Pair, tmp_path: Path) -> None:
+    text = f"""
+        node_check drain {{
+            run = /bin/sh -c '! ip -o link show eth1 | grep -q "alias drain"'
+            every = 200ms
+            timeout = 20s
+            fall = 2
+            user = nobody
+        }}
+        service web {{
+            run = /bin/sh -c 'echo >> {tmp_path}/starts; exec sleep 1000'
+            check = /bin/true
+            every = 1h
+            address = VIRTUAL/24
+            node_checks = drain
+        }}
+    """
+    pair.configure(text)
+    pair.cluster.start()
+    pair.wait(lambda: pair.logged("web on node1: active"))
+    changed = f"/bin/sh -c 'test $(id -u) != 0 || touch {tmp_path}/checked'\n check_timeout = 20s"
+    pair.configure(text.replace("/bin/true", changed).replace("1h", "200ms"))
+    pair.nodes[1].run([sys.executable, "-m", "tools.corosync.cfgtool", "-R"])
+    pair.wait((tmp_path / "checked").exists)
+    pair.nodes[1].host.ip("link", "set", "eth1", "alias", "drain")
+    pair.wait(lambda: pair.logged("web on node2: active (was node1: node check drain fails"))
+    pair.nodes[2].host.ip("link", "set", "eth1", "alias", "drain")
+    pair.wait(lambda: pair.logged("web on node2: node check drain fails"))
+    pair.wait_for_address(2)
+    pair.wait(lambda: (tmp_path / "starts").read_text() == "\n\n")
+
+
+SYSTEMCTL = """#!/bin/sh
+# The unit exists only on the node whose address ends in 2.
+ip -o address show eth0 | grep -q '[.]2/' && there=1
+case "$1 $2" in
+"show --property=LoadState") [ $there ] && [ ! -e DIRECTORY/removed ] && echo loaded || echo not-found ;;
+show*) echo inactive ;;
+*) [ $there ] && [ ! -e DIRECTORY/removed ] || { [ $1 = is-active ] && exit 4; exit 5; } ;;
+esac
+"""
+
+
+def test_missing_unit_counts_as_stopped(pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "systemctl").write_text(SYSTEMCTL.replace("DIRECTORY", str(tmp_path)))
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", f"unix:path={tmp_path}/no-bus")
+    pair.configure("service web {\n unit = aisexec-test.service\n every = 200ms\n}\n")
+    pair.cluster.start()
+    pair.wait(lambda: pair.logged("web on node2: active"))
+    pair.wait(lambda: pair.logged("web on node1: aisexec-test.service is not installed"))
+    (tmp_path / "removed").touch()
+    pair.wait(lambda: pair.logged("web on node2: aisexec-test.service is not installed"))
+    assert not pair.logged("cannot be stopped")

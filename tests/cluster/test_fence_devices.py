@@ -1,0 +1,89 @@
+"""Fence levels, unfencing, secrets and the fence commands, with real daemons and stand-in agents."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from subprocess import PIPE
+
+from tests.cluster.test_amf import TIMEOUT, WebCluster
+from tests.conftest import need
+from tests.harness.node import Node
+from tests.harness.wait import wait_until
+
+AGENT = """#!/bin/sh
+while IFS='=' read -r name value; do eval "$name=\\$value"; done
+state=$dir/$device.$nodename
+[ "$action" = status ] || echo "$device $nodename $action" >>"$dir/calls"
+case $device:$action in
+    board:*) echo "login with $password failed"; exit 1 ;;
+    crash:monitor) ;;
+    crash:*) exit 1 ;;
+    disk:status) [ -e "$state" ] || exit 2 ;;
+    disk:on) touch "$state" ;;
+    disk:off) rm -f "$state" ;;
+    *:status) [ ! -e "$state" ] || exit 2 ;;
+    *:off) touch "$state" ;;
+esac
+"""
+
+DEVICES = {
+    "crash": "fence_kdump",
+    "board": "fence_board",
+    "pdu_a": "fence_pdu",
+    "pdu_b": "fence_pdu",
+    "disk": "fence_scsi",
+}
+
+
+def section(directory: Path) -> str:
+    """Create the agents, which keep their state in files, and return their section of corosync.conf."""
+    text = "amf {\nfence_delay: 1s\nfence_timeout: 2min\nfence_levels: crash, board, pdu_a + pdu_b + disk\n"
+    for name, program in DEVICES.items():
+        (directory / program).write_text(AGENT)
+        (directory / program).chmod(0o755)
+        agent = f"{directory / program} dir={directory} device={name} password=hunter2"
+        text += f"fence_device {{\nname: {name}\nagent: {agent}\n}}\n"
+    return text + "}\n"
+
+
+def amf(node: Node, *words: str, config: Path | None = None) -> tuple[int, str]:
+    variables = [] if config is None else ["env", f"COROSYNC_MAIN_CONFIG_FILE={config}"]
+    process = node.popen(
+        [*variables, sys.executable, "-m", "tools.amf.command", *words], stdout=PIPE, stderr=PIPE
+    )
+    output = process.communicate(timeout=TIMEOUT)
+    return process.returncode, "".join(part if isinstance(part, str) else part.decode() for part in output)
+
+
+def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
+    need("aa")
+    env = WebCluster(tmp_path, section(tmp_path), mix="aa", quorum={"two_node": 1})
+    calls = tmp_path / "calls"
+    try:
+        env.cluster.start()
+        assert env.wait_for().node == "node1"
+        assert (tmp_path / "disk.node1").exists()
+        second = env.cluster[2]
+        wait_until(lambda: "Unfenced this node" in second.log.text(0), TIMEOUT, "node2 is unfenced")
+
+        status, table = amf(second, "fence-test", "node1", config=second.directory / "corosync.conf")
+        rows = [line.split() for line in table.splitlines() if line.startswith("node1")]
+        assert [row[4] for row in rows] == ["ready", "failed", "on", "on", "on"], table
+        assert status == 1
+        assert "login with *** failed" in table
+        assert " off" not in calls.read_text()
+
+        env.lose_power(1)
+        assert env.wait_for().node == "node2"
+        switched = [line.split()[0] for line in calls.read_text().splitlines() if line.endswith("node1 off")]
+        assert switched == list(DEVICES)
+        assert not (tmp_path / "disk.node1").exists()
+
+        assert amf(second, "fence", "node1") == (0, "")
+        assert calls.read_text().count("pdu_b node1 off") == 2
+        assert "cannot fence itself" in amf(second, "fence", "node2")[1]
+        assert "login with *** failed" in second.log.text(0)
+        assert "hunter2" not in second.log.text(0)
+    finally:
+        env.close()

@@ -1,0 +1,170 @@
+"""The README's quick start on real nodes: from nothing to a web server, and then changes of the cluster."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cluster.test_amf import PORT, TIMEOUT, VIRTUAL, WEB
+from tests.conftest import need
+from tests.harness.answers import Observer
+from tests.harness.cluster import Cluster
+from tests.harness.node import Node
+from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.timeout(300)
+"""The tests start many commands, which is slow on a busy machine."""
+
+AISCTL = Path(sys.executable).with_name("aisctl")
+SERVICE = f"service web {{\n    address = {VIRTUAL}/24\n    run = {WEB} serve {PORT}\n}}\n"
+
+
+class Server:
+    """A machine on which aisexec is installed but not configured. Its directory stands for /etc/corosync."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.word = f"node{node.nodeid}={node.host.address}"
+        self.bin = node.directory / "bin"
+        self.bin.mkdir()
+        node.configuration.unlink()
+        self._env = [
+            "env",
+            f"COROSYNC_MAIN_CONFIG_FILE={node.configuration}",
+            f"COROSYNC_TOTEM_AUTHKEY_FILE={node.directory / 'authkey'}",
+            f"STATE_DIRECTORY={node.state_dir}",
+            f"PATH={self.bin}:/usr/sbin:/usr/bin:/sbin:/bin",
+        ]
+        command = [*self._env, *node.command()]
+        node.command = lambda: command  # type: ignore[method-assign]
+
+    def run(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
+        program = self.node.popen([*self._env, *words], stderr=subprocess.PIPE)
+        out, err = program.communicate(timeout=2 * TIMEOUT)
+        print(f"$ {shlex.join(map(str, words))}\n{err}{out}")
+        return subprocess.CompletedProcess(words, program.returncode, out, err)
+
+    def aisctl(self, *words: str | Path) -> Any:
+        done = self.run(AISCTL, *words, "--json")
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    def refusal(self, *words: str | Path) -> str:
+        done = self.run(AISCTL, *words)
+        assert done.returncode != 0
+        return done.stderr
+
+    def receive(self, command: str) -> None:
+        """Carry out an scp command that aisctl has printed."""
+        program, _, *sources, target = shlex.split(command)
+        assert (program, target.partition(":")[0]) == ("scp", f"root@{self.node.host.address}")
+        for source in sources:
+            shutil.copy2(source, self.node.directory)
+
+    def file(self, name: str) -> str:
+        path = self.node.directory / name
+        return path.read_text() if path.exists() else ""
+
+    def wait_for_members(self, count: int) -> None:
+        def has_them() -> bool:
+            report = self.run(sys.executable, "-m", "tools.corosync.quorumtool", "-s").stdout.split()
+            return f"Nodes: {count}" in " ".join(report) and "Quorate: Yes" in " ".join(report)
+
+        wait_until(has_them, 2 * TIMEOUT, self.node.output, poll=0.5)  # each test starts a process
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[tuple[list[Server], Observer]]:
+    need("aaa")
+    with Cluster("aaa", tmp_path) as cluster:
+        observer = Observer(cluster.network.add_host(9), [VIRTUAL], PORT, tmp_path / "answers")
+        try:
+            yield [Server(node) for node in cluster.nodes.values()], observer
+        finally:
+            observer.close()
+
+
+def quick_start(servers: list[Server], observer: Observer, draft: Path) -> None:
+    """Run the six commands, and wait until the virtual IP answers."""
+    first = servers[0]
+    steps = first.aisctl("init", *(one.word for one in servers))["next_steps"]
+    for server, command in zip(servers[1:], steps, strict=False):
+        server.receive(command)
+    for server in servers:
+        server.node.launch()
+    first.wait_for_members(len(servers))
+    draft.write_text(SERVICE)
+    applied = first.aisctl("config", "apply", draft, "--yes")
+    assert [(one["service"], one["action"]) for one in applied["services"]] == [("web", "start")]
+    observer.wait_for(lambda answer: answer.node == "node1", TIMEOUT, first.node.output)
+
+
+def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    (alpha, beta, _), observer = lab
+    draft = tmp_path / "draft.conf"
+    quick_start([alpha, beta], observer, draft)
+    assert beta.file("amf.conf") == SERVICE
+
+    changed = SERVICE + "service job {\n    run = job\n}\n"
+    draft.write_text(changed)
+    (alpha.bin / "job").write_text("#!/bin/sh\nexec sleep 600\n")
+    (alpha.bin / "job").chmod(0o755)
+    refusal = alpha.refusal("config", "apply", draft, "--yes")
+    assert f"node2: {draft}:6: run: there is no program job on this node" in refusal
+    assert alpha.file("amf.conf") == SERVICE
+    (alpha.node.directory / "amf.conf").write_text("# unfinished work\n")
+    applied = beta.aisctl("config", "apply", draft, "--yes", "--allow-missing")
+    assert "edits that were never loaded" in applied["nodes"][0]["warnings"][-1]
+    assert [path.read_text() for path in alpha.node.directory.glob("*.saved-*")] == ["# unfinished work\n"]
+    assert [one.file("amf.conf") for one in (alpha, beta)] == [changed] * 2
+    reloaded = alpha.run(sys.executable, "-m", "tools.corosync.cfgtool", "-R")
+    assert reloaded.returncode == 0
+    assert (
+        f"node2: {beta.node.directory}/amf.conf:6: warning: run: there is no program job" in reloaded.stderr
+    )
+
+    alpha.node.stop()
+    observer.wait_for(lambda answer: answer.node == "node2", TIMEOUT, beta.node.output)
+    assert beta.aisctl("config", "rollback", "--yes")["absent"] == ["node1"]
+    alpha.node.launch()
+    wait_until(lambda: alpha.file("amf.conf") == SERVICE, 2 * TIMEOUT, alpha.node.output)
+    assert alpha.file("amf.conf.previous") == changed
+
+
+@pytest.mark.matrix
+def test_cluster_grows_from_one_node_to_three_and_shrinks_again_while_the_service_runs(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    (alpha, beta, gamma), observer = lab
+    quick_start([alpha], observer, tmp_path / "draft.conf")
+    files = [alpha.file("corosync.conf")]
+    for count, new in ((2, beta), (3, gamma)):
+        new.receive(alpha.aisctl("node", "add", new.word, "--yes")["next_steps"][0])
+        files.append(alpha.file("corosync.conf"))
+        assert ("two_node: 1" in files[-1]) is (count == 2)
+        alpha.wait_for_members(count - 1)
+        if count == 2:
+            assert "all services would stop" in alpha.refusal("node", "add", gamma.word, "--yes")
+        new.node.launch()
+        new.wait_for_members(count)
+    assert "node3 is running" in alpha.refusal("node", "remove", "node3", "--yes")
+    (tmp_path / "draft.conf").write_text(SERVICE.replace("}", "    nodes = node1 node2 node3\n}"))
+    gamma.aisctl("config", "apply", tmp_path / "draft.conf", "--yes")
+    for count, old in ((2, gamma), (1, beta)):
+        old.node.stop()
+        alpha.wait_for_members(count)
+        alpha.aisctl("node", "remove", f"node{old.node.nodeid}", "--yes")
+        assert alpha.file("corosync.conf") == files[count - 1]
+    alpha.wait_for_members(1)
+    assert "nodes = node1\n" in alpha.file("amf.conf")
+    assert len({answer.pid for answer in observer.answers()}) == 1, "the first process has served throughout"

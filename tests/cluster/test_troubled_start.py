@@ -1,0 +1,55 @@
+"""The daemon starts on a full state disk, and stops cleanly at any moment of its start."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import NewCluster
+from tests.harness.config_file import Settings
+from tests.harness.node import TIMEOUT
+from tests.harness.wait import wait_until
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small tmpfs")
+def test_services_run_on_a_node_that_starts_with_a_full_disk(new_cluster: NewCluster, tmp_path: Path) -> None:
+    cluster = new_cluster("a", Settings(totem={"token": 1000}))
+    node, started = cluster[1], tmp_path / "started"
+    service = f'service web {{\n run = /bin/sh -c "touch {started}; exec sleep 1000"\n}}\n'
+    (node.directory / "amf.conf").write_text(service)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256k", "none", node.state_dir], check=True)
+    try:
+        with suppress(OSError):
+            (node.state_dir / "ballast").write_bytes(bytes(1 << 20))
+        cluster.start()
+        wait_until(started.exists, TIMEOUT, lambda: node.log.text(0))
+        assert node.log.text(0).count("ringid_1") == 1
+        (node.state_dir / "ballast").unlink()
+        wait_until(lambda: (node.state_dir / "ledger").stat().st_size, TIMEOUT, "the ledger file is written")
+        assert node.stop() == 0
+    finally:
+        node.close()
+        subprocess.run(["umount", "--lazy", node.state_dir], check=True)
+
+
+def test_sigterm_during_the_start_ends_the_daemon_cleanly(new_cluster: NewCluster) -> None:
+    node = new_cluster("a")[1]
+    (node.directory / "amf.conf").write_text("service web {\n run = /bin/sleep 1000\n}\n")
+
+    def catches_sigterm() -> bool:
+        mask = Path(f"/proc/{node.pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+        return bool(int(mask, 16) >> (signal.SIGTERM - 1) & 1)
+
+    lock = node.state_dir / "aisexec.lock"
+    for has_arrived in (catches_sigterm, lock.exists):
+        lock.unlink(missing_ok=True)  # the previous start may have come that far, too
+        node.launch()
+        wait_until(has_arrived, TIMEOUT, "the start has come far enough", poll=0.001)
+        assert node.stop() == 0
+        assert "Traceback" not in node.output() + node.log.text(0)
+    assert "exiting normally" in node.log.text(0)

@@ -1,0 +1,178 @@
+"""Tests docs/operating/paf.md with PAF and PostgreSQL: a switchover, and each failure that the page lists."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.test_amf import VIRTUAL
+from tests.conftest import need
+from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
+from tests.harness.agents import before_daemon
+from tests.harness.cluster import Cluster
+from tests.harness.config_file import Settings
+from tests.harness.fence import Fence
+from tests.harness.node import ROOT, Node
+from tests.harness.power import lose_power
+from tests.harness.wait import wait_until
+from tools.lab import command
+
+AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms")
+TIMEOUT = 60.0
+
+pytestmark = [
+    pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
+    pytest.mark.skipif(not AGENT.exists(), reason="needs the package resource-agents-paf"),
+    pytest.mark.timeout(600),
+]
+
+BOOT = "mkdir -p /run/resource-agents && install -d -o postgres /run/postgresql"
+"""Creates the directories that the packages create at boot."""
+
+
+def examples() -> list[str]:
+    """Return the page's code blocks, adapted to the test network."""
+    page = (
+        (ROOT / "docs/operating/paf.md")
+        .read_text()
+        .replace("192.0.2.11", VIRTUAL)
+        .replace("192.0.2.0/24", "10.77.0.0/24")
+        .replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
+        .replace("scram-sha-256", "trust")
+        .replace("every = 5s", "every = 2s")
+    )
+    return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", page, re.M)]
+
+
+class Paf:
+    """Three nodes, each with its own copy of the database at /srv/pg, and a client."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.writer = Writer(cluster.network.add_host(9))
+        service, settings, access, self._rewind = examples()
+        first = self.data(cluster.nodes[1])
+        for node in cluster.nodes.values():
+            (node.directory / "amf.conf").write_text(service)
+            data = self.data(node)
+            data.parent.mkdir()
+            shutil.chown(data.parent, "postgres", "postgres")
+            if data == first:
+                command(*AS_POSTGRES, str(PROGRAMS / "initdb"), "-N", "-D", str(data), "--auth=trust")
+                (data / "pg_hba.conf").write_text(access + (data / "pg_hba.conf").read_text())
+                (data / "postgresql.conf").write_text(f"{settings}logging_collector = on\n")
+            else:
+                command("cp", "-a", str(first), str(data))
+                command(*AS_POSTGRES, "touch", str(data / "standby.signal"))
+            self._name(node)
+            mount = f"mount -t tmpfs none /srv && mkdir /srv/pg && mount --bind {data.parent} /srv/pg"
+            before_daemon(node, f"{BOOT} && {mount}")
+
+    @staticmethod
+    def data(node: Node) -> Path:
+        return node.directory / "disk" / "data"
+
+    def _name(self, node: Node) -> None:
+        file = self.data(node) / "postgresql.conf"
+        file.write_text(
+            re.sub(r"application_name=\w+", f"application_name=node{node.nodeid}", file.read_text())
+        )
+
+    def rewind(self, node: Node) -> None:
+        """Follow the page's instructions for an old primary."""
+        node.host.ip("address", "flush", "dev", "eth0", "to", VIRTUAL)
+        self.cluster.network.plug_in(node.nodeid)
+        self.boot(node)
+        assert self.writer.ask("checkpoint") is not None  # pg_rewind reads the timeline from the last one
+        script = self._rewind.replace("/srv/pg/data", str(self.data(node)))
+        node.run([*AS_POSTGRES, "env", f"PATH={PROGRAMS}:/usr/bin", "sh", "-ec", script], TIMEOUT)
+        self._name(node)
+
+    def boot(self, node: Node) -> None:
+        """Empty /run, and remove the lock file, because a killed process may linger here as a zombie."""
+        (self.data(node) / "postmaster.pid").unlink(missing_ok=True)
+        shutil.rmtree(node.run_dir)
+        node.run_dir.mkdir(mode=0o755)
+
+    @property
+    def primary(self) -> Node:
+        running = (node for node in self.cluster.nodes.values() if node.running)
+        return next(node for node in running if VIRTUAL in node.host.ip("address"))
+
+    def write(self) -> None:
+        """Insert some rows, and check that no acknowledged row has been lost."""
+        for _ in range(3):
+            wait_until(self.writer.write, TIMEOUT, self.logs)
+        assert not self.writer.lost(), self.logs()
+
+    def wait_for_standbys(self) -> None:
+        """Wait until both standbys replicate from the primary and may take over."""
+
+        def are_ready() -> bool:
+            if self.writer.ask("select count(*) from pg_stat_replication where state = 'streaming'") != "2\n":
+                return False
+            shown, _ = self.primary.popen([sys.executable, "-m", "tools.amf.command"]).communicate(
+                timeout=TIMEOUT
+            )
+            standbys = [line for line in shown.splitlines() if " standby " in line]
+            return len(standbys) == 2 and not re.search("cannot take over|(?<!failed )to be", shown)
+
+        wait_until(are_ready, TIMEOUT, self.logs)
+
+    def logs(self) -> str:
+        return "\n".join(f"--- {node}\n{node.log.text(0)[-4000:]}" for node in self.cluster.nodes.values())
+
+
+@pytest.fixture
+def paf() -> Iterator[Paf]:
+    need("aaa")
+    with tempfile.TemporaryDirectory(prefix="aisexec-paf-", dir="/tmp") as directory:
+        Path(directory).chmod(0o755)  # for the user postgres
+        settings = Settings(totem={"token": 2000}, extra=Fence(Path(directory)).section)
+        with Cluster("aaa", Path(directory) / "cluster", settings) as cluster:
+            yield Paf(cluster)
+
+
+def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
+    cluster = paf.cluster
+    cluster.start()
+    paf.wait_for_standbys()
+    first = paf.primary
+    second, third = (node for node in cluster.nodes.values() if node is not first)
+    assert paf.writer.ask("create table numbers (n int)") is not None
+    paf.write()
+
+    first.run([sys.executable, "-m", "tools.amf.command", "move", "db", f"node{second.nodeid}"], TIMEOUT)
+    first.log.wait_for(f"db on node{second.nodeid}: active", TIMEOUT)
+    paf.write()
+    paf.wait_for_standbys()
+
+    lose_power(cluster, third)
+    first.log.wait_for(f"Members left: {third.nodeid}", TIMEOUT)
+    paf.write()
+    paf.boot(third)
+    switch_on(cluster, third)
+    third.log.wait_for(f"db on node{third.nodeid}: standby", TIMEOUT, third.started_at)
+    paf.wait_for_standbys()
+    assert paf.primary is second
+
+    lose_power(cluster, second)
+    paf.write()
+    paf.rewind(second)
+    second.start()
+    paf.wait_for_standbys()
+
+    crashed = paf.primary
+    os.kill(int((paf.data(crashed) / "postmaster.pid").read_text().split()[0]), signal.SIGQUIT)
+    crashed.log.wait_for(f"db on node{crashed.nodeid}: failed: pgsqlms failed: ", TIMEOUT)
+    paf.write()
+    assert paf.primary is not crashed

@@ -1,0 +1,88 @@
+"""Two nodes with corosync-qnetd, configured by `aisctl init`, lose the standby of a replicated service."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.test_amf_promotion import AGENT, SERVICE
+from tests.drop_in.cluster import DropInCluster
+from tests.drop_in.needs import missing
+from tests.drop_in.qdevice import ADDRESS, QuorumDevice
+from tests.harness.wait import wait_until
+
+TIMEOUT = 60.0
+
+
+def configure(cluster: DropInCluster) -> None:
+    """Give both nodes the files of `aisctl init`. The test's qnetd has no certificates."""
+    first = cluster[1].machine
+    first.boot()
+    nodes = [f"{node.name}={node.machine.host.address}" for node in cluster.nodes.values()]
+    first.run(
+        [Path(sys.executable).with_name("aisctl"), "init", "--force", "--quorum-device", ADDRESS, *nodes]
+    )
+    text = first.path("etc/corosync/corosync.conf").read_text().replace("net {", "net {\ntls: off")
+    text = text.replace("to_stderr: no", "to_stderr: yes").replace("to_syslog: yes", "to_syslog: no")
+    for node in cluster.nodes.values():
+        node.machine.path("etc/corosync/corosync.conf").write_text(text)
+        node.machine.path("etc/corosync/amf.conf").write_text(SERVICE)
+    key = cluster[2].machine.path("etc/corosync/authkey")
+    key.write_bytes(first.path("etc/corosync/authkey").read_bytes())
+    key.chmod(0o400)
+
+
+@pytest.mark.parametrize("standby", [1, 2])
+@pytest.mark.parametrize("fault", ["stop", "power", "cable"])
+def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault: str, standby: int) -> None:
+    if reason := missing("qdevice", "aa") or (not AGENT.exists() and "needs pacemaker-resource-agents"):
+        pytest.skip(reason)
+    with DropInCluster("aa", tmp_path) as cluster:
+        primary, device = 3 - standby, QuorumDevice(cluster, tmp_path)
+
+        def role(nodeid: int) -> str:
+            try:
+                return cluster[nodeid].machine.path("run/state").read_text().strip()
+            except FileNotFoundError:
+                return ""
+
+        def amf(nodeid: int, *words: str) -> tuple[int, str]:
+            return cluster[nodeid].machine.call([sys.executable, "-m", "tools.amf.command", *words])
+
+        configure(cluster)
+        device.start_server()
+        cluster.start()
+        for nodeid in cluster.nodes:
+            device.start(nodeid)
+        device.wait_votes(dict.fromkeys(cluster.nodes, (3, True, "A,V,NMW")))
+        cluster.wait_for(lambda: {role(1), role(2)} == {"Promoted", "Unpromoted"}, TIMEOUT, "a primary")
+        if role(primary) != "Promoted":
+            amf(1, "move", "db", f"node{primary}")
+        cluster.wait_for(
+            lambda: (role(primary), role(standby)) == ("Promoted", "Unpromoted"), TIMEOUT, "moved"
+        )
+        cluster.wait_for(lambda: amf(primary, "status")[0] == 0, TIMEOUT, "a current standby")
+
+        log = cluster[primary].machine.path("var/log/corosync/executive")
+        start = len(log.read_text())
+        if fault == "stop":
+            cluster[standby].stop()
+        elif fault == "power":
+            cluster.network.unplug(standby)  # otherwise the kernel would close the connection to qnetd
+            cluster[standby].machine.cut_power()
+        else:
+            cluster.partition({1}, {2})
+
+        # If both nodes reach qnetd, it votes for the lower node id.
+        survivor = 1 if fault == "cable" else primary
+        if survivor != primary:
+            wait_until(lambda: role(survivor) == "Promoted", TIMEOUT, cluster[survivor].log_end)
+            assert role(primary) == ""
+        device.wait_votes({survivor: (2, True, "A,V,NMW")})
+        cluster.wait_for(lambda: "degraded" in amf(survivor, "why", "db")[1], TIMEOUT, "it serves alone")
+        assert role(survivor) == "Promoted"
+        if survivor == primary:
+            assert "Members left" in log.read_text()[start:]
+            assert "lease expired" not in log.read_text()[start:]

@@ -1,0 +1,91 @@
+"""Tests of the runtime drop-ins, in a directory of their own and without systemd."""
+
+import os
+
+import pytest
+
+from aisexec_guard.drop_ins import UNIT_VARIABLE, DropIns, mount_unit
+from aisexec_guard.loop import Loop
+from aisexec_guard.protocol import Lease, Mount, Ran, Run, Stop
+from tests.harness.wait import wait_until
+from tests.unit.guard.client import TIMEOUT, GuardClient, soon
+
+
+class Units:
+    def __init__(self, directory):
+        self.directory, self.reloads, self.lines = directory, [], []
+        self.drop_ins = DropIns(
+            Loop(), lambda argv, done: self.reloads.append(done), self.lines.append, lambda: None, directory
+        )
+
+    def files(self):
+        found = self.directory.glob("*.d/*")
+        return {path.parent.stem: path.read_text().splitlines()[1:] for path in found}
+
+    def passes_after_one_reload(self, requests, status=0):
+        assert not self.drop_ins.prepare(requests)
+        self.reloads.pop()(status, "")
+        return not self.reloads and all(self.drop_ins.prepare([request]) for request in requests)
+
+
+@pytest.fixture
+def units(tmp_path, monkeypatch):
+    monkeypatch.setenv(UNIT_VARIABLE, "corosync.service")
+    return Units(tmp_path)
+
+
+def systemctl(verb, unit):
+    return Run(1, unit, ["systemctl", verb, unit], {}, [], 1.0)
+
+
+def test_drop_in_is_loaded_before_the_start_and_unloaded_before_the_stop(units):
+    assert units.passes_after_one_reload([systemctl("start", "db"), systemctl("start", "web.socket")])
+    assert units.files() == {
+        "db.service": ["[Unit]", "Before=corosync.service", "[Service]", "Restart=no"],
+        "web.socket": ["[Unit]", "Before=corosync.service"],
+    }
+    assert units.passes_after_one_reload([systemctl("stop", "db"), Stop(2, "web.socket", 1.0)])
+    assert not list(units.directory.iterdir())
+
+
+def test_mount_does_not_wait_and_a_new_guard_leaves_only_the_storage_order(units):
+    assert units.drop_ins.prepare([Mount(1, "disk", "/dev/sdb", "/srv/my-db", "", "", 1.0)])
+    assert [*units.files()] == ["srv-my\\x2ddb.mount"]
+    Units(units.directory).drop_ins.reset()
+    assert [*units.files()] == ["corosync.service"]
+    assert "drbd.service" in units.files()["corosync.service"][1]
+    assert (mount_unit("/"), mount_unit("/.a b/")) == ("-.mount", "\\x2ea\\x20b.mount")
+
+
+def test_failed_reloads_block_nothing_and_are_logged_once(units):
+    assert units.passes_after_one_reload([systemctl("start", "db")], status=1)
+    assert units.passes_after_one_reload([systemctl("stop", "db")], status=1)
+    assert len(units.lines) == 1
+
+
+def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
+    monkeypatch.delenv(UNIT_VARIABLE, raising=False)
+    units = Units(tmp_path)
+    units.drop_ins.reset()
+    assert units.drop_ins.prepare([systemctl("start", "db")])
+    assert (units.files(), units.reloads) == ({}, [])
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to give the guard a /run of its own")
+def test_slow_reload_needs_no_lease(tmp_path, monkeypatch):
+    """A new guard reloads systemd before its node has any work, and so before it has a lease."""
+    reloading = tmp_path / "reloading"
+    (tmp_path / "systemctl").write_text(f"#!/bin/sh\ntouch {reloading}\nexec sleep {TIMEOUT}\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv(UNIT_VARIABLE, "corosync.service")
+    own_run = 'mount -t tmpfs none /run && mkdir -p /run/systemd/system && exec "$@"'
+    enter = ("unshare", "--mount", "sh", "-c", own_run, "sh")
+    guard = GuardClient(f"reload-{os.getpid()}", tmp_path / "record", enter)
+    try:
+        wait_until(reloading.exists, TIMEOUT, "the guard reloads systemd")
+        guard.send(Lease(soon(-1)))
+        for _ in range(2):  # A report that the lease has expired would come before the second answer.
+            assert guard.call(Run, "probe", ["true"], {}, [], TIMEOUT, False, False, answer=Ran).status == 0
+    finally:
+        guard.close()

@@ -1,0 +1,56 @@
+"""The client side of the health model, and `aisctl state status`."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec_ipc.health import ClusterHealth, Health, ServiceHealth, durable_health, pack_page, read_pages
+from libais.errors import AccessError, InvalidParamError, LibraryError
+from tools import state
+from tools.health import HealthUnavailable, read_health
+
+
+def failing(error):
+    def call(**options):
+        raise error
+
+    return call
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (LibraryError("connection refused"), r"daemon is not running on this node, or does not answer\. "),
+        (InvalidParamError("health"), "older than this command"),
+        (AccessError("health"), "may not read"),
+    ],
+)
+def test_missing_answer_is_explained(error, text):
+    with pytest.raises(HealthUnavailable, match=text):
+        read_health(SimpleNamespace(health=failing(error)))
+
+
+def test_pages_from_before_a_reload_are_discarded():
+    def page(name, version, left):
+        services = (ServiceHealth(name, Health.HEALTHY),)
+        return pack_page(ClusterHealth("demo", "alpha", True, services=services), version, left)
+
+    answers = iter([page("old", "1", 1), page("b", "2", 0), page("a", "2", 1), page("b", "2", 0)])
+    assert [one.name for one in read_pages(lambda skip: next(answers)).services] == ["a", "b"]
+    assert read_pages(lambda skip: page("a", str(skip), 1)) is None
+
+
+@pytest.mark.parametrize("is_old", [False, True], ids=["1.4.0", "1.3.4"])
+@pytest.mark.parametrize(
+    ("quorate", "code", "text"), [(True, 0, "is available"), (False, 1, "on this node (no quorum)")]
+)
+def test_durable_state_is_unavailable_without_quorum(monkeypatch, capsys, is_old, quorate, code, text):
+    health = ClusterHealth("demo", "alpha", quorate, durable=durable_health("", "", quorate=quorate))
+    answer = failing(InvalidParamError("health")) if is_old else lambda services: health
+    keys, votes = SimpleNamespace(get_string=lambda key: ""), SimpleNamespace(getquorate=lambda: quorate)
+    monkeypatch.setattr("libais.amf_admin.Handle", lambda: nullcontext(SimpleNamespace(health=answer)))
+    monkeypatch.setattr("libais.cmap.Handle", lambda retry_for: nullcontext(keys))
+    monkeypatch.setattr("libais.quorum.Handle", lambda: nullcontext(votes))
+    assert state.main([]) == code
+    assert text in capsys.readouterr().out
