@@ -25,7 +25,7 @@ BuildRequires: gcc
 BuildRequires: python3-devel >= 3.11
 Requires: python(abi) = %{python}
 Recommends: logrotate
-Suggests: pacemaker corosync-qdevice
+Suggests: pacemaker corosync-qdevice libibverbs librdmacm
 Provides: corosync = 3.1.7
 Conflicts: corosync
 
@@ -44,6 +44,12 @@ ln -s aisexec %{buildroot}%{_sbindir}/corosync
 
 %post
 /sbin/ldconfig
+# The unit does not start without /etc/corosync/corosync.conf, which this node may not use.
+if grep -qsE '^[^#]*(MAIN_CONFIG_FILE=|(COROSYNC|AISEXEC)_OPTIONS=.*-[a-z]*c)' \
+    /etc/default/corosync /etc/default/aisexec; then
+    mkdir -p /etc/systemd/system/corosync.service.d
+    printf '[Unit]\nConditionPathExists=\n' >/etc/systemd/system/corosync.service.d/00-other-configuration.conf
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
     # Only on an upgrade. After a first installation, the administrator configures and starts the daemon.
@@ -73,6 +79,9 @@ fi
 %{_libdir}/pkgconfig/*
 %{_prefix}/lib/systemd/system/*
 %{_datadir}/aisexec
+%{_datadir}/bash-completion/completions/aisctl
+%{_datadir}/fish/vendor_completions.d/aisctl.fish
+%{_datadir}/zsh/site-functions/_aisctl
 %{_mandir}/man5/*
 %{_mandir}/man8/*
 %config(noreplace) %{_sysconfdir}/default/aisexec
