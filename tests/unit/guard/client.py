@@ -109,10 +109,11 @@ def alive(pid):
 def processes_with(word):
     """Return the ids of the live processes that have `word` as an argument."""
     found = []
-    for each in Path("/proc").glob("[0-9]*/cmdline"):
+    # Not `glob`, which raises ProcessLookupError if a process exits meanwhile.
+    for name in filter(str.isdigit, os.listdir("/proc")):
         try:
-            if word.encode() in each.read_bytes().split(b"\0"):
-                found.append(int(each.parent.name))
+            if word.encode() in Path("/proc", name, "cmdline").read_bytes().split(b"\0"):
+                found.append(int(name))
         except OSError:
             continue
     return [pid for pid in found if alive(pid) and pid != os.getpid()]

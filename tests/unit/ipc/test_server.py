@@ -1007,7 +1007,7 @@ def test_handler_may_close_clients_and_flush_during_a_turn(
         client.sock.send(b"\0")
     until(lambda: clients[0].hung_up() and clients[1].hung_up())
     until(lambda: {3, 4} <= set(seen) <= {1, 3, 4})
-    monkeypatch.undo()
+    monkeypatch.delattr(world.toy, "request")  # `undo` would also restore TURN_TIME
     world.server.resume()
     assert clients[2].response()
     assert clients[3].response()
