@@ -22,7 +22,8 @@
  *  - A node notices a break in the quorum device's votes before its next term.
  *  - A lease includes the time that a node needs to stop, or to be reset by its watchdog.
  *  - A daemon without self-fencing does not feed a watchdog that a crashed daemon has left running.
- *  - Clocks run at the same rate. Only the order of admin commands relies on the time of day.
+ *  - A write of the ledger file is one step. model/disk.pml checks the rules that justify this.
+ *  - Clocks run at the same rate; the code adds a margin to each wait. Only the order of admin commands relies on the time of day.
  */
 
 #ifndef WITHOUT

@@ -9,6 +9,7 @@ import pytest
 
 MODEL = Path(__file__).parents[2] / "model" / "ledger.pml"
 TABLES = MODEL.with_name("tables.pml")
+DISK = MODEL.with_name("disk.pml")
 SPLIT = MODEL.with_name("split.pml")
 SUCCESSION = MODEL.with_name("succession.pml")
 
@@ -123,6 +124,11 @@ def test_split_keeps_one_holder_only_with_all_its_rules(options, tmp_path):
     report = verify(options, tmp_path, SPLIT)
     assert ("assertion violated" if "WITHOUT" in options else "errors: 0") in report
     assert "WITHOUT" in options or not re.search("Search not completed|depth too small", report)
+
+
+@pytest.mark.parametrize("options", ["", *(f"WITHOUT={rule}" for rule in rules_of(DISK))])
+def test_file_is_as_safe_as_an_atomic_write_only_with_all_its_rules(options, tmp_path):
+    assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, DISK)
 
 
 @pytest.mark.more
