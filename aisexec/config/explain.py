@@ -8,7 +8,7 @@ from aisexec.config.amf.protection import unprotected_services
 from aisexec.config.load import Loaded
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.lease_length import SPARE, STOPPING, lease_length
+from aisexec.services.lease_length import SPARE, STOPPING, lease_length, takeover_time
 from aisexec.totem.ticks import drop_time
 from aisexec_ipc.votes import votes_needed
 
@@ -191,8 +191,8 @@ def _services(config: Effective) -> list[str]:
         ]
     return [
         *lines,
-        f"  takeover:  {lease + STOPPING:.3f} s after a node is lost: its lease lasts token + consensus +"
-        f" {SPARE:.0f} s, and it has {STOPPING:.0f} s to stop",
+        f"  takeover:  {takeover_time(lease):.3f} s after a node is lost: its lease lasts token + consensus +"
+        f" {SPARE:.0f} s, it has {STOPPING:.0f} s to stop, and clocks may drift",
         "             later by its agents' stop timeouts, or by twice watchdog_timeout with self_fence",
         "             immediately if the node shuts down cleanly or amf.fence has fenced it",
     ]

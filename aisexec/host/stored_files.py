@@ -18,7 +18,7 @@ class StoredFiles:
     """Files in the current directory. Of several pending writes to one file, only the newest is made."""
 
     def __init__(self, failed: Callable[[str], object] = lambda text: None) -> None:
-        """`failed` is called in the writer thread with the file's name and the error."""
+        """`failed` is called, usually in the writer thread, with the file's name and the error."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
         self._unwritten: dict[str, bytes] = {}
@@ -26,6 +26,7 @@ class StoredFiles:
         self._retry: threading.Timer | None = None
         self._changed = threading.Lock()
         self._thread: threading.Thread | None = None
+        self._has_synced_directory = False
 
     def load(self, name: str) -> bytes:
         """Return the file's content, including a pending write, or b"" if it cannot be read."""
@@ -34,9 +35,18 @@ class StoredFiles:
                 return self._waiting[name]
         try:
             with open(name, "rb") as file:
-                return file.read()
+                content = file.read()
         except OSError:
             return b""
+        if not self._has_synced_directory:
+            # An earlier daemon may have died between a rename and its sync. The services acknowledge what
+            # they have loaded as stored, so a power cut must not take it back.
+            self._has_synced_directory = True
+            try:
+                _sync_directory()
+            except OSError as error:
+                self._failed(f"{name} in the state directory: {error.strerror}")
+        return content
 
     def store(self, name: str, content: bytes) -> None:
         """Queue a write of the file and return at once."""
@@ -100,6 +110,10 @@ def _replace(name: str, content: bytes) -> None:
         file.flush()
         os.fsync(file.fileno())
     os.replace(f"{name}.new", name)
+    _sync_directory()
+
+
+def _sync_directory() -> None:
     folder = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(folder)

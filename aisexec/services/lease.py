@@ -5,7 +5,7 @@ token that went round all members of a quorate ring. When it expires, the node t
 have lost what they held. The same token counts for later grants, so a node that was paused can find its lease
 already expired when it processes an old grant.
 
-The other nodes reassign what it held only after the lease time plus `STOPPING`, counted from the last token
+The other nodes reassign what it held only after `takeover_time`, counted from the last token
 that they had in a ring with that node. See C. Gray and D. Cheriton, Leases, 1989.
 """
 

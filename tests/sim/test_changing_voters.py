@@ -1,6 +1,7 @@
 """A lock has one holder although votes change, nodelists differ or a device's vote lingers."""
 
 from dataclasses import replace
+from itertools import cycle
 
 import pytest
 
@@ -10,7 +11,9 @@ from aisexec.services.ledger.messages import BeginTerm, LastRing
 from aisexec.services.ledger.state import Phase
 from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
+from aisexec.sim.cluster.disk import Disk
 from aisexec.sim.cluster.history import Violation
+from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import DEVICE_PID
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -198,6 +201,31 @@ heal 36
 28 lck.hold 2 12 1000
 """
 
+UNSYNCED_RECORD = """
+seed 1
+nodes 1 2
+quorum provider=1 device=1
+heal 50
+0 start 1
+0 start 2
+4 crash 1
+4.1 token 1 5
+4.2 stall 2 30
+6 start 1
+9 crash 2
+9.1 start 2
+13 use 1 11 lck
+13 lck.open 1 11 one
+13 lck.hold 1 11 1000
+18 partition 1/2 32
+18 unvoted 1 32
+18 unplug 2
+18.1 start 2
+19 use 2 12 lck
+19 lck.open 2 12 one
+19 lck.hold 2 12 1000
+"""
+
 
 def has_two_holders(plan, prepare):
     """Run a plan after `prepare` has added what plans cannot say, and judge only lock exclusion."""
@@ -218,7 +246,11 @@ def configure(node, keys, **options):
     node.options = replace(node.options, quorum=quorum, keys={**node.options.keys, **keys})
 
 
-def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatch):
+@pytest.mark.parametrize("rates", [(1.0, 1.0), (0.95, 1.05)])
+def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatch, rates):
+    clocks = cycle(rates)
+    monkeypatch.setattr(Network, "_clock", lambda _: (1000.0, next(clocks)))
+
     def prepare(network):
         def kill_device():
             network.nodes[1].clients.exit(DEVICE_PID)
@@ -234,6 +266,12 @@ def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatc
     ring = engine.Ledger._ring
     monkeypatch.setattr(engine.Ledger, "_ring", lambda *args: replace(ring(*args), device_timeout_ms=0))
     assert has_two_holders(LINGERING_VOTE, prepare)
+
+
+def test_record_that_a_restarted_daemon_acknowledges_survives_a_power_cut(monkeypatch):
+    assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
+    monkeypatch.setattr(Disk, "sync_files", lambda disk: None)
+    assert has_two_holders(UNSYNCED_RECORD, lambda network: None)
 
 
 def test_last_man_standing_gives_quorum_to_two_partitions_but_only_one_acts(monkeypatch):

@@ -1,11 +1,13 @@
 """The ledger's rules, as an operator sees them. The plans `found/ledger-*` and `found/world-*` add to these.
 """
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from aisexec.icmap import text, u8
+from aisexec.services.lease_length import takeover_time
 from aisexec.services.ledger.control import LEVEL_KEY, WAITING_KEY
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
@@ -59,7 +61,7 @@ def test_cluster_that_starts_without_a_node_waits_one_lease_and_says_so():
     assert alpha.claim(Use.LOCKS) is Claim.NOTHING
     assert alpha.waiting_for(Use.LOCKS)[0].startswith("the lease of gamma to expire, in ")
     assert alpha.context.map.text(WAITING_KEY) == "gamma"
-    assert cluster.wait(lambda: alpha.claim(Use.LOCKS) is Claim.EVERYTHING, alpha.lease + 1.1)
+    assert cluster.wait(lambda: alpha.claim(Use.LOCKS) is Claim.EVERYTHING, takeover_time(alpha.lease) + 0.1)
     assert alpha.context.map.text(WAITING_KEY) == ""
 
 
@@ -161,6 +163,13 @@ def records_of(plan):
     result = run(parse(plan))
     assert not result.failed, result.what
     return result.history.records
+
+
+def test_maintenance_is_acknowledged_only_when_the_node_needs_no_lease():
+    cluster = running()
+    cluster.profile = replace(cluster.profile, latency=0.02)  # its announcement is in flight for a while
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    assert ledger(cluster, "alpha").is_unleased
 
 
 def test_maintenance_is_refused_while_the_peer_could_boot_without_knowing_of_it():

@@ -189,15 +189,17 @@ def test_sound_cluster_has_no_single_point_of_failure():
     text = report(results, files)
     assert "None of the simulated single failures causes a permanent outage." in text
     (times,) = results.times
-    # A token timeout of 1650 ms, consensus of 1.2 times that, and a second each for lease, stop and start.
-    assert 6.5 < times.worst < 7.0
+    # A token timeout of 1650 ms, consensus of 1.2 times that, a second each for lease, stop and start,
+    # and 0.3 s for clock drift.
+    assert 6.8 < times.worst < 7.3
     everything = report(results, files, everything=True)
     assert re.search(
-        r"^Downtime of db\n  6\.\d s     when alpha dies\n  1\.\d s     when the program of db",
+        r"^Downtime of db\n  7\.\d s     when alpha dies\n  1\.\d s     when the program of db",
         everything,
         re.M,
     )
-    assert re.search(r"^db +3\.\d s +at least 6\.\d s, when alpha dies\s+when alpha and beta die", text, re.M)
+    row = r"^db +3\.\d s +at least [67]\.\d s, when alpha dies\s+when alpha and beta die"
+    assert re.search(row, text, re.M)
 
 
 def test_results_are_available_as_json():

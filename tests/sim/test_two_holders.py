@@ -281,7 +281,7 @@ def test_unconfirmed_lease_of_a_new_disk_ends_before_a_blind_term_grants(monkeyp
     assert_needs_rule(NEW_DISK, "lock exclusion", monkeypatch, leases, "UNCONFIRMED_MAX_MS", 60_000)
 
 
-@pytest.mark.parametrize(("device", "wait_ms"), [(1, 4200), (0, 3000)])
+@pytest.mark.parametrize(("device", "wait_ms"), [(1, 4332), (0, 3000)])
 def test_blind_term_waits_for_an_unconfirmed_lease_unless_its_members_cover(device, wait_ms):
     """The members have leases of 2 s, and their record of node 3 has 1.5 s."""
     records = {1: Record(2000), 2: Record(2000), 3: Record(1500)}

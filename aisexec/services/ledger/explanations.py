@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Set
 
-from aisexec.services.lease_length import STOPPING
+from aisexec.services.lease_length import takeover_time
 from aisexec.services.ledger import failed_stops
 from aisexec.services.ledger.messages import (
     Record,
@@ -94,4 +94,4 @@ class Explanations(ReleaseRules):
         reset_time = self._leases.records.get(nodeid, Record()).reset_ms / 1000
         stop_time = self.stop_time(nodeid) if stop_time is None else stop_time
         lease_ms = self._leases.records.get(nodeid, Record()).lease_ms
-        return (lease_ms / 1000 or self.lease) + STOPPING + (reset_time or stop_time)
+        return takeover_time(lease_ms / 1000 or self.lease) + (reset_time or stop_time)

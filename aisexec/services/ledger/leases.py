@@ -43,10 +43,12 @@ class LedgerDisk:
         self.stored = LedgerFile({})
         """What is known to be on the disk."""
         self._written = self.stored
+        self._unsynced: set[Record] = set()
+        """The `relied` of every write since `stored`. Any of them may reach the disk (rule PENDING)."""
         self._poll: Alarm | None = None
 
     def load(self) -> LedgerFile:
-        """Read the file. A damaged one counts as a new disk, which is always safe."""
+        """Read the file, which the machine has synced (rule RESYNC). A damaged one counts as a new disk."""
         machine = self._context.machine
         content = machine.load(LEDGER_FILE)
         if not content:
@@ -67,12 +69,14 @@ class LedgerDisk:
     @property
     def may_rely_on(self) -> list[Record]:
         """The records on which this node might rely if it restarted now."""
-        return [one.relied for one in (self.stored, self._written) if one.relied is not None]
+        return [one for one in (self.stored.relied, *self._unsynced) if one is not None]
 
     def store(self, contents: LedgerFile) -> None:
         """Start writing the file, unless it has these contents already."""
         if contents != self._written:
             self._written = contents
+            if contents.relied is not None:
+                self._unsynced.add(contents.relied)
             self._write(SYNC_POLL_MIN)
 
     def _write(self, pause: float) -> None:
@@ -87,6 +91,7 @@ class LedgerDisk:
     def _check(self, pause: float) -> None:
         if self._context.machine.is_synced(LEDGER_FILE):
             self._poll, self.stored = None, self._written
+            self._unsynced.clear()
             self._on_stored()
         elif pause < SYNC_POLL_MAX:
             self._check_later(min(2 * pause, SYNC_POLL_MAX))
@@ -218,12 +223,14 @@ class Leases:
     def _extend_lease(self) -> None:
         """Rely on this node's latest announcement once it is confirmed."""
         here = self._context.nodeid
-        is_delivered = self._term is not None and here in self._numbers and not self._in_flight
+        is_delivered = self._term is not None and here in self._numbers
         if is_delivered and self._announced is not None and self.is_confirmed(here):
             self.relied = _at_most(self._announced, self.wanted)
 
     def is_confirmed(self, nodeid: int) -> bool:
         """Return False while a member's last announcement is not on its own disk and on enough others."""
+        if nodeid == self._context.nodeid and self._in_flight:
+            return False  # `records` has the new record already
         if nodeid not in self._numbers:
             return True
         disks = {member for member, count in self._stored_by.items() if count >= self._numbers[nodeid]}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Set
 from math import inf
 
+from aisexec.services.lease_length import with_drift
 from aisexec.services.ledger import failed_stops
 from aisexec.services.ledger.messages import (
     UNLISTED,
@@ -113,7 +114,7 @@ class ReleaseRules(LedgerState):
         """
         record = self._leases.records.get(nodeid, Record())
         is_waived = nodeid in self._fence_waived and Policy.FENCE_REQUIRED in record.policy
-        return record.lease_ms / 1000 if is_waived else 0.0
+        return with_drift(record.lease_ms / 1000) if is_waived else 0.0
 
     def _is_reset_certain(self, nodeid: int) -> bool:
         """Rule WATCHDOG: True if an absent node had an armed watchdog when it could last renew its lease.

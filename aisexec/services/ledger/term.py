@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import reduce
 
-from aisexec.services.lease_length import STOPPING, UNCONFIRMED_MAX_MS
+from aisexec.services.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
 from aisexec.services.ledger.messages import NO_TERM, UNLISTED, Absence, BeginTerm, Hello, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet
 
@@ -70,7 +70,7 @@ class Term:
 def wait_ms(record: Record | None, default: Record) -> int:
     """Return how long after a node's last token rotation its clients have certainly stopped (rule LEASE)."""
     lease_ms = record.lease_ms if record is not None and record.lease_ms else default.lease_ms
-    return lease_ms + round(1000 * STOPPING)
+    return round(1000 * takeover_time(lease_ms / 1000))
 
 
 def cautious_voters(voters: VoterSet, records: Mapping[int, Record]) -> VoterSet:
@@ -115,7 +115,8 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
     is_merged = any(hello.last_term not in (NO_TERM, source.last_term) for hello in hellos.values())
     least_wait = 0 if knowledge else wait_ms(Record(_unconfirmed_ms(hellos, records, voters)), ring.default)
     # Rule OVERLAP: the absent nodes may still count the device's vote, and so renew their leases.
-    overlap = ring.device_timeout_ms if voters.device and not voters.covers(ring.members) else 0
+    may_overlap = voters.device and not voters.covers(ring.members)
+    overlap = round(with_drift(ring.device_timeout_ms)) if may_overlap else 0
     absences = {}
     for nodeid in absent:
         # Rule PROOF: what is known about an absent node survives only into an informed term.

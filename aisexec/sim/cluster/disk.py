@@ -57,6 +57,8 @@ class Disk:
         """Number of daemon starts so far. A step completes only if this has not changed since it began."""
         self._files: dict[str, bytes] = {}
         self._synced_files: dict[str, bytes] = {}
+        self._file_epoch = 0
+        """Number of power cuts and directory syncs so far. Either supersedes the writes in progress."""
 
     # Faults.
 
@@ -100,6 +102,7 @@ class Disk:
     def lose_power(self) -> None:
         """Simulate a power cut, which keeps or loses each unsynced sector at random."""
         self._power_cuts += 1  # this cancels the syncs in progress
+        self._file_epoch += 1
         self._files = dict(self._synced_files)
         cached, self._cached = self._cached, {}
         for number, writes in cached.items():
@@ -117,13 +120,18 @@ class Disk:
     def store(self, name: str, content: bytes) -> None:
         """Write a small file. It survives a power cut only after its sync, a moment later."""
         self._files[name] = content
-        power_cuts = self._power_cuts
+        epoch = self._file_epoch
 
         def sync() -> None:
-            if self._power_cuts == power_cuts:
+            if self._file_epoch == epoch:
                 self._synced_files[name] = content
 
         self._clock.later(max(0.0, self._slow_until - self._clock.now) + SYNC_TIME, sync)
+
+    def sync_files(self) -> None:
+        """Sync the small files, as a starting daemon does before it reads them."""
+        self._file_epoch += 1
+        self._synced_files = dict(self._files)
 
     def is_stored(self, name: str) -> bool:
         """Return True if the last content of a small file would survive a power cut."""

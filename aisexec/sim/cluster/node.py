@@ -176,6 +176,7 @@ class Node:
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
         self.machine.has_new_disk = not self.disk.ring_seq
+        self.disk.sync_files()
         self._load_ring_seq()
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
         self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
@@ -304,10 +305,10 @@ class Node:
 
     @property
     def may_be_reset(self) -> bool:
-        """True while a failed stop or a starved watchdog may remove this node, and until it has booted."""
+        """True while a failed stop or a starved watchdog may remove a node, and until it has booted."""
         if not self.up:
             return self.world.now <= self._boots_at
-        return self._watchdog.is_starving or self.guard.has_failed_stop
+        return self._watchdog.is_starving or self.guard.has_failed_stop or self.executive.is_fencing_a_member
 
     def power_on(self) -> None:
         """Boot the machine and start the daemon."""
@@ -534,9 +535,14 @@ class Node:
         return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
 
     def _waits_for_state(self, program: Program) -> bool:
-        """Return True if the client waits for durable state, which may be newer on nodes that are down."""
+        """Return True if the client waits for durable state, which may be newer on nodes that are down.
+
+        With `wait_for_all`, the ring may write it although this node has no quorum.
+        """
         durable = self.executive.services.get(Durable.id)
-        return program.service in ("ckpt", "msg") and isinstance(durable, Durable) and durable.is_unavailable
+        if program.service not in ("ckpt", "msg") or not isinstance(durable, Durable):
+            return False
+        return durable.is_unavailable or (durable.is_writable and not self.executive.quorate)
 
     def position(self) -> tuple[object, int]:
         """Return the ring id and the highest delivered sequence number."""

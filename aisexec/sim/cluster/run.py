@@ -12,7 +12,7 @@ from typing import Any
 
 from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.lease_length import STOPPING, lease_length
+from aisexec.services.lease_length import lease_length, takeover_time
 from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from aisexec.services.watchdog.engine import RESET_FACTOR, SELF_FENCE_KEY, TIMEOUT
 from aisexec.sim.checkers.registry import ALL
@@ -215,7 +215,7 @@ class Simulation:
         token, consensus = settings.token * factor, settings.consensus * factor
         self.settings = replace(settings, token=token, consensus=consensus)
         """The timeouts of the slowest node, on which the run's deadlines are based."""
-        history.takeover_time = (lease_length(token, consensus) + STOPPING) * (1 + plan.network.drift)
+        history.takeover_time = takeover_time(lease_length(token, consensus)) * (1 + plan.network.drift)
         self._usual_token = settings.token
 
     def run(self) -> Result:

@@ -8,6 +8,8 @@ from typing import Protocol
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.amf.engine import Amf
+from aisexec.services.definitions.engine import Definitions
+from aisexec.services.ledger.engine import Ledger
 from aisexec.services.links import Links
 from aisexec.services.options import Reconfiguration
 from aisexec.services.quorum import Quorum
@@ -167,7 +169,22 @@ class WatchedExecutive(Executive):
         reloads = isinstance(reload, Reload) and reload.is_in_progress
         if self._failover is None:
             return False
-        return reloads or self._failover.sync.is_comparison_pending or not self._failover.sync.is_consistent
+        sync = self._failover.sync
+        return reloads or self._is_voting or sync.is_comparison_pending or not sync.is_consistent
+
+    @property
+    def _is_voting(self) -> bool:
+        """True while this node's vote for a new amf.conf is in flight."""
+        definitions = self.services.get(Definitions.id)
+        if not isinstance(definitions, Definitions) or self.nodeid not in definitions._votes:
+            return False
+        return definitions._sent_vote[1] and not definitions._votes[self.nodeid].is_in_favour
+
+    @property
+    def is_fencing_a_member(self) -> bool:
+        """True while this node fences a member of its ring. That goes on even if the member has recovered."""
+        ledger = self.services.get(Ledger.id)
+        return isinstance(ledger, Ledger) and any(map(ledger.fencing._is_fencing, ledger.members))
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world

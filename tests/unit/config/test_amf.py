@@ -267,7 +267,7 @@ def test_explain_gives_the_takeover_time(tmp_path: Path) -> None:
     (tmp_path / "amf.conf").write_text("service web { run = x }")
     reported = explain(derived(configure(tmp_path, "transport: udpu\ntoken: 1000", rest=NODES + QUORUM)))
     assert "1 service in amf.conf:\n  web: alpha beta gamma\n" in reported
-    assert "takeover:  5.630 s after a node is lost" in reported  # the third node raises the token timeout
+    assert "takeover:  5.919 s after a node is lost" in reported  # the third node raises the token timeout
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,7 @@
 """Tests of small files that survive a power cut."""
 
+import os
+
 from aisexec.host.stored_files import StoredFiles
 
 
@@ -25,3 +27,13 @@ def test_write_failure_is_reported(tmp_path, monkeypatch):
     files.close()
     assert len(failures) == 1
     assert failures[0].startswith("a in the state directory: ")
+
+
+def test_directory_is_synced_once_before_a_file_of_an_earlier_daemon_is_returned(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a").write_bytes(b"renamed")
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    files = StoredFiles()
+    assert files.load("a") == files.load("a") == b"renamed"
+    assert synced == [tmp_path.stat().st_ino]

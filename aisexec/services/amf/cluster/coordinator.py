@@ -16,7 +16,7 @@ from aisexec.services.amf.table import updates
 from aisexec.services.amf.table.assignments import release
 from aisexec.services.amf.table.records import Phase
 from aisexec.services.base import Context
-from aisexec.services.lease_length import STOPPING
+from aisexec.services.lease_length import takeover_time
 from aisexec.services.ledger.messages import Claim
 from aisexec.services.timers import Alarm
 
@@ -132,7 +132,7 @@ class Coordinator:
             if phase is Phase.STARTING and self._ledger.has_provider:
                 # This only gives missing nodes time to boot. The claim in `Go` allows for what they may run.
                 waited = self._context.now - self._ledger.memory.began_at
-                timeout = max(timeout, self._ledger.lease + STOPPING - waited)
+                timeout = max(timeout, takeover_time(self._ledger.lease) - waited)
             self._startup_timer = self._context.call_later(timeout, lambda: self._on_startup_timeout(phase))
 
     def _on_startup_timeout(self, phase: Phase) -> None:

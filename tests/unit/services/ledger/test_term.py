@@ -4,8 +4,9 @@ import pytest
 
 from aisexec.services.ledger.messages import NO_TERM, Absence, BeginTerm, Hello, LastRing, Record, TermId, Use
 from aisexec.services.ledger.succession import may_have_rival
-from aisexec.services.ledger.term import Knowledge, Ring, begin_term
+from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms
 from aisexec.services.ledger.voters import VoterSet
+from tools.lck_run import END_TIME
 
 LAST, NEXT = TermId(4, 1), TermId(8, 2)
 SHORT, LONG = Record(3200, needed=2, level=1), Record(23000, needed=2, level=1)
@@ -41,7 +42,7 @@ def test_doubt_of_a_blind_term_outlasts_the_next_ring():
 
 
 def test_blind_term_waits_for_the_longest_lease_that_any_member_has_recorded():
-    assert term({1: hello(NO_TERM), 2: hello(NO_TERM, third=LONG)}).absences[3].wait_ms == 24000
+    assert term({1: hello(NO_TERM), 2: hello(NO_TERM, third=LONG)}).absences[3].wait_ms == 26310
 
 
 @pytest.mark.parametrize(("escorts", "knowledge"), [({2}, Knowledge.COVERED), ((), Knowledge.BLIND)])
@@ -78,10 +79,16 @@ def test_released_node_may_have_rejoined_the_other_side_of_a_device():
     assert term(hellos, LMS, lease=True).absences[3].cleared == Use.NONE
 
 
+@pytest.mark.parametrize("lease", [1.5, 3.2, 7.6, 50.0, 600.0])
+def test_wait_on_a_fast_clock_outlasts_the_lease_on_a_slow_one(lease):
+    killed_after = (lease + END_TIME) / 0.95
+    assert wait_ms(Record(round(1000 * lease)), Record()) / 1000 / 1.05 > killed_after
+
+
 def test_only_a_blind_term_waits_for_the_timeout_of_the_device():
     hellos = {1: hello(absence=Absence(4200))}
-    assert term(hellos, DEVICE, device_timeout_ms=10000).absences[3].wait_ms == 14200
-    assert term(hellos, DEVICE, device_timeout_ms=10000, device=True).absences[3].wait_ms == 4200
+    assert term(hellos, DEVICE, device_timeout_ms=10000).absences[3].wait_ms == 15432
+    assert term(hellos, DEVICE, device_timeout_ms=10000, device=True).absences[3].wait_ms == 4332
 
 
 @pytest.mark.parametrize(
