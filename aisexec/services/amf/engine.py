@@ -446,6 +446,7 @@ class Amf(Service):
             self.on_synchronised()
         self._coordinator.announce_claim()
         self._takeover.release()
+        self._replicas.update()  # its report names the term, and this node may get quorum after the others
         if self.status.synchronised and self.table.maintenance:
             self._service_lease.update_maintenance()
 
