@@ -38,6 +38,23 @@ def test_profiles(profile: str) -> None:
         check(seed, profile)
 
 
+@pytest.mark.more
+@pytest.mark.parametrize(
+    ("seed", "profile"),
+    [
+        (2250066, "snapshots"),  # the last primary restarts, and a better standby crashes before that
+        (2300006, "amf"),  # the votes for a new amf.conf wait for a lost token
+        (2550302, "amf"),  # one node gets quorum after the last message, and must report its replica again
+        (3050066, "world"),  # wait_for_all withholds quorum from one node of a quorate ring
+        (3250087, "amf"),  # the node with the newest replica has other definitions
+        (3350298, "amf"),  # a member is still being fenced when its failed stop has succeeded
+        (3550079, "amf"),  # the ring breaks before maintenance is acknowledged
+    ],
+)
+def test_seeds_that_once_failed(seed: int, profile: str) -> None:
+    check(seed, profile)
+
+
 @pytest.mark.parametrize("file", FOUND, ids=lambda file: file.stem)
 def test_plans_that_once_failed(file: Path) -> None:
     result = run(parse(file.read_text()))

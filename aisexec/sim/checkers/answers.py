@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import Call, ClientHistory, programs
+from aisexec.sim.checkers.standing import waits_for_all
 from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.services.registry import SERVICES
 
@@ -12,6 +13,9 @@ UNANSWERED = frozenset(
     f"{name}.{verb}" for name, service in SERVICES.items() for verb in service.program.unanswered
 )
 """Requests for which the client library expects no response."""
+
+DURABLE = ("ckpt", "msg")
+"""The services that refuse durable changes on a node without quorum."""
 
 LATE = 1.1
 """Factor by which a call may exceed its timeout, to allow for slow node clocks."""
@@ -25,6 +29,8 @@ def check(history: History) -> None:
         if program.stray:
             record = program.stray[0]
             raise Violation(PROPERTY, f"{program} gets an unsolicited response", (record,))
+        if program.service in DURABLE and waits_for_all(history, program.incarnation):
+            continue
         for call in program.calls.values():
             if call.answer is None and program.service not in waiting and _had_time(history, program, call):
                 raise Violation(

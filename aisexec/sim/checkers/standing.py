@@ -12,7 +12,7 @@ from typing import Final
 
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.index import Tenure, index
-from aisexec.sim.cluster.history import History, Reconfigured
+from aisexec.sim.cluster.history import History, Incarnation, Reconfigured
 from aisexec.sim.cluster.machine import host_name
 
 TERM_TIME: Final = 1.0
@@ -65,6 +65,19 @@ def must_have_quorum(history: History) -> bool:
         return bool(alive)
     present = sum(weights(history)[nodeid] for nodeid in alive) + int(votes.device)
     return 2 * present > sum(weights(history).values()) + int(votes.device)
+
+
+def waits_for_all(history: History, incarnation: Incarnation) -> bool:
+    """Return True if `wait_for_all` withholds quorum from a node at the end, perhaps from that node alone.
+
+    As in corosync, a node that counts its own vote before those of joining nodes loses quorum in between.
+    """
+    if history.votes is None or not history.votes.wait_for_all:
+        return False
+    last = index(history).tenures[incarnation][-1]
+    has_joiners = last.installed is not None and bool(last.installed.joined)
+    is_partial = len(last.members) < len(weights(history))
+    return has_joiners and is_partial and last.verdict is not None and not last.verdict.quorate
 
 
 def _has_kept_majority(history: History, last: Tenure) -> bool:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import Tenure, index
 from aisexec.sim.checkers.standing import covers, may_have_quorum
 from aisexec.sim.cluster.history import Called, Ended, History, Notified, Regular
@@ -44,7 +45,10 @@ class Replicas:
 
     def must_have_primary(self) -> bool:
         """Return True if a replica that runs at the end is current, and its ring can be sure of that."""
-        history, alive = self._history, set(self._history.alive)
+        history = self._history
+        # A node with other definitions keeps no table, so it cannot report its record.
+        apart = {one.incarnation[0] for one in snapshots_of(history, "amf", "rest") if not one.content.digest}
+        alive = set(history.alive) - apart
         ready = {one for one in alive if self._is_steady(one, history.ended_at)}
         if ready >= self._servers:
             return True

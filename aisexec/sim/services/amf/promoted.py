@@ -38,14 +38,14 @@ def check(history: History) -> None:
     promoted: dict[str, Notified] = {}
     ordered = has_had_primary = False
     known_time = KNOWN_TIME + HOPS * history.jitter
-    last: Incarnation | None = None
-    """The incarnation of the node that was promoted last, or was about to be."""
+    last: dict[int, Incarnation] = {}
+    """The incarnations of the node that was promoted last, and of those that were about to be since."""
     for record in history.records:
         if isinstance(record, Regular):
             replicas.setdefault(record.incarnation[0], _Replica()).ring = record.members, record.at
         elif isinstance(record, Ended):
             if not promoted and _is_best(record.incarnation[0], replicas):
-                last = record.incarnation
+                last[record.incarnation[0]] = record.incarnation
             replicas[record.incarnation[0]] = _Replica()
         elif isinstance(record, Called) and record.request == "amf.order":
             ordered = True  # an operator may have locked the best replica
@@ -64,14 +64,12 @@ def check(history: History) -> None:
                 _check_one(service, record, promoted.get(service))
                 promoted[service] = record
                 # A node whose executive has restarted keeps its assignment, as no replica has newer data.
-                sync_periods = (
-                    last is not None and last[0] == record.incarnation[0] and last != record.incarnation
-                )
-                if not (ordered or sync_periods):
+                has_restarted = last.get(record.incarnation[0], record.incarnation) != record.incarnation
+                if not (ordered or has_restarted):
                     here = replicas.setdefault(record.incarnation[0], _Replica())
                     others = {n: one for n, one in replicas.items() if one.is_current or not has_had_primary}
                     _check_best(record, here, others, known_time)
-                last, has_had_primary = record.incarnation, True
+                last, has_had_primary = {record.incarnation[0]: record.incarnation}, True
 
 
 def _note_followers(demotion: Notified, replicas: dict[int, _Replica], known_time: float) -> None:

@@ -40,6 +40,8 @@ class _Roles:
         self.working: dict[str, Notified] = {}
         """The ACTIVE callback of the currently active component, by service."""
         self.rings: dict[Incarnation, tuple[RingId, float]] = {}
+        self.frozen: dict[str, Notified] = {}
+        """The ACTIVE callback of each component that was active when its machine was paused."""
 
     def role(self, record: Notified) -> None:
         """Check and record a role callback."""
@@ -86,9 +88,28 @@ class _Roles:
 
     def stopped(self, incarnation: Incarnation, component: str) -> None:
         """Record that a component is no longer active, or is beyond AMF's control."""
+        self.frozen.pop(component, None)
         other = self.working.get(_service(component))
         if other is not None and other.incarnation[0] == incarnation[0] and other.content[1] == component:
             del self.working[_service(component)]
+
+    def freeze(self, record: Notified) -> None:
+        """Record that a component has been paused with its machine, so that it does no work."""
+        component = record.content[0]
+        other = self.working.get(_service(component))
+        if other is not None and other.content[1] == component:
+            self.frozen[component] = self.working.pop(_service(component))
+
+    def thaw(self, record: Notified) -> None:
+        """Check that a component which continues its work after a pause has not been replaced."""
+        component = record.content[0]
+        if (active := self.frozen.pop(component, None)) is None:
+            return
+        service = _service(component)
+        other = self.working.setdefault(service, active)
+        if other is not active and service != MEMBERS:
+            text = f"{service}: program {active.pid} of node {active.incarnation[0]} continues after a pause"
+            raise Violation(PROPERTY, f"{text}, while program {other.pid} is active", (other, record))
 
     def gone(self, record: ProgramEnded) -> None:
         """Record the exit of an external component. One that a guard started counts until the guard stops it.
@@ -112,6 +133,8 @@ def check(history: History) -> None:
             roles.finished(record)
         elif isinstance(record, Notified) and record.event == "role":
             roles.role(record)
+        elif isinstance(record, Notified) and record.event in ("frozen", "thawed"):
+            (roles.freeze if record.event == "frozen" else roles.thaw)(record)
         elif isinstance(record, Notified) and record.event in ("stopped", "hangs", "ended"):
             hangs = record.event == "hangs" and _service(record.content[0]) != MEMBERS
             if not hangs:
