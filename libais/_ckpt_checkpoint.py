@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import (
@@ -32,11 +31,12 @@ from libais._ckpt_handle import CheckpointHandle
 from libais._ckpt_iteration import SectionIteration
 from libais._ckpt_types import ReadParts, Section, Status, WriteParts, attributes_of
 from libais._ckpt_vectors import Reading, section_id, write_batches
+from libais._closing import Closing
 from libais._sa_types import Name, as_bytes, to_time
 from libais.errors import BadHandleError, InvalidParamError
 
 
-class Checkpoint:
+class Checkpoint(Closing):
     """An open checkpoint, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
     The methods are named after the C functions: saCkptSectionCreate is `section_create`.  All except
@@ -83,22 +83,6 @@ class Checkpoint:
         if not self.closed:
             self._handle._close_checkpoint(self._number)
             self._closed = True
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
 
     def __repr__(self) -> str:
         state = " closed" if self.closed else ""
@@ -279,7 +263,9 @@ class Checkpoint:
         with self.sections(chosen, expiration_time) as sections:
             return list(sections)
 
-    aclose = awaitable(close)
+    async def aclose(self) -> None:
+        """The asyncio form of `close`.  It follows the calls that have been started."""
+        await awaitable(type(self).close)(self)
     aretention_duration_set = awaitable(retention_duration_set)
     aactive_replica_set = awaitable(active_replica_set)
     astatus_get = awaitable(status_get)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, MutableMapping
-from types import TracebackType
-from typing import Final, Self
+from typing import Final
 
 from libais._call_thread import awaitable
 from libais._ckpt_checkpoint import Checkpoint
 from libais._ckpt_types import Attributes
+from libais._closing import Closing
 from libais._sa_types import Name, decode, encode
 from libais.errors import ExistError, NotExistError
 
@@ -22,7 +22,7 @@ DEFAULT: Final = Attributes(
 """The default attributes of a mapping.  The checkpoint is kept until it is unlinked."""
 
 
-class Mapping(MutableMapping[Name, bytes]):
+class Mapping(Closing, MutableMapping[Name, bytes]):
     """A dictionary that all nodes of the cluster share.  Each key is a section of a checkpoint.
 
         with ckpt.Handle(retry_for=60) as handle:
@@ -126,23 +126,10 @@ class Mapping(MutableMapping[Name, bytes]):
     aset = awaitable(__setitem__)
     asetdefault = awaitable(setdefault)
     adelete = awaitable(__delitem__)
-    aclose = awaitable(close)
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
+    async def aclose(self) -> None:
+        """The asyncio form of `close`.  It follows the calls that have been started."""
+        await awaitable(type(self).close)(self)
 
     def __repr__(self) -> str:
         return f"<libais.ckpt.Mapping {self.checkpoint.name!r}>"

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Sequence
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.evt import (
@@ -28,6 +27,7 @@ from aisexec_ipc.layouts.evt import (
     pack_filters,
 )
 from libais._call_thread import CallThread, awaitable
+from libais._closing import Closing
 from libais._evt_fetched import EventBuffer
 from libais._evt_types import Pattern, to_filter, to_patterns
 from libais._handle import ServiceHandle
@@ -35,7 +35,7 @@ from libais._sa_types import as_bytes, encode, to_time
 from libais.errors import BadHandleError, InvalidParamError, TooBigError
 
 
-class Channel:
+class Channel(Closing):
     """An open event channel, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
     Every method has an asyncio variant with the prefix `a`: `await channel.apublish(b"data")`.
@@ -170,23 +170,9 @@ class Channel:
         self._closed = True
         self._fetched.forget(lambda event: event.channel is self)
 
-    aclose = awaitable(close)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
+    async def aclose(self) -> None:
+        """The asyncio form of `close`.  It follows the calls that have been started."""
+        await awaitable(type(self).close)(self)
 
     def __repr__(self) -> str:
         return f"<libais.evt.Channel {self.name!r}{' closed' if self.closed else ''}>"

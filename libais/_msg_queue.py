@@ -7,8 +7,7 @@ import functools
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import islice, takewhile
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -34,9 +33,10 @@ from aisexec_ipc.layouts.msg import (
     parts_of,
     split_responses,
 )
+from libais._closing import Closing
 from libais._msg_types import CancelledError, EmptyError, Message, to_message
 from libais._sa_types import Name, to_time
-from libais._threads import cancellable, threaded, to_completion
+from libais._threads import cancellable, threaded
 from libais._waiting_calls import WaitingHandle
 from libais.errors import (
     BadHandleError,
@@ -72,7 +72,7 @@ def _has_message(answer: bytes) -> bool:
     return head.error == CsError.OK and not head.ticket
 
 
-class Queue:
+class Queue(Closing):
     """An open queue, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
     `for message in queue` receives messages until the queue is closed or `cancel` is called.  So does
@@ -269,10 +269,6 @@ class Queue:
             self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
             self._closed = True
 
-    async def aclose(self) -> None:
-        """The asyncio form of `close`.  The queue is closed even if the task is cancelled meanwhile."""
-        await to_completion(self.close)
-
     acancel = threaded(cancel)
     aretention_time_set = threaded(retention_time_set)
     athresholds_set = threaded(thresholds_set)
@@ -290,22 +286,6 @@ class Queue:
     def _check_open(self, what: str) -> None:
         if self._closed:
             raise BadHandleError(f"{what}: the queue is closed")
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
 
     def __repr__(self) -> str:
         return f"<libais.msg.Queue {self.name!r}{' closed' if self.closed else ''}>"

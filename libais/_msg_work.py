@@ -9,7 +9,7 @@ import math
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Final, Self, TypeVar
+from typing import Final, TypeVar
 
 from aisexec_ipc.connection import Connection
 from aisexec_ipc.errors import CsError
@@ -32,6 +32,7 @@ from aisexec_ipc.layouts.msg_work import (
     unpack_jobs,
     unpack_tags,
 )
+from libais._closing import Closing
 from libais._msg_channel import Channel, Steps, Wait
 from libais._msg_types import CancelledError, EmptyError, MessageId
 from libais._sa_types import Name, as_bytes, decode, encode, packed_name, to_time
@@ -137,7 +138,7 @@ def open_request(
     return WorkOpenRequest(WorkRequest.OPEN, WORK_OPEN_REQUEST.size, 0, *numbers, *names)
 
 
-class WorkQueue:
+class WorkQueue(Closing):
     """A queue of jobs for any number of senders and workers, returned by `Handle.work_queue`.
 
     Threads and tasks may share it; they then share its `prefetch`.  Except in `get`, a timeout of None means
@@ -349,18 +350,6 @@ class WorkQueue:
         """Return the jobs that the program has not seen, so that their deliveries are not counted."""
         jobs, self._ready = list(self._ready.values()), {}
         yield from self._settle(jobs, WorkOutcome.UNSEEN, CLOSE_TIMEOUT if self._has_quorum else 0.0)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.aclose()
 
     def __repr__(self) -> str:
         return f"<libais.msg.WorkQueue {self.name!r}{' closed' if self.closed else ''}>"

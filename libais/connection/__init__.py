@@ -20,11 +20,12 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from libais import clm, lck, quorum
+from libais._closing import Closing
 from libais._evt_types import Pattern
 from libais._lck_leaders import Leader
 from libais._sa_types import Name
 from libais._threads import cancellable
-from libais.connection.base import Closing, Opening
+from libais.connection.base import Opening
 from libais.connection.locks import Leadership, Lock, LockLostError
 from libais.connection.queues import Job, Queue
 from libais.connection.session import Link, Loss, Session, log

@@ -4,38 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, TypeVar
 
-from libais._threads import cancellable, to_completion
+from libais._closing import Closing
+from libais._threads import cancellable
 from libais.connection.session import H, Link, R
-
-
-class Closing:
-    """An object that a `with` or `async with` block closes."""
-
-    def close(self) -> None:
-        """Close the object.  A second call has no effect."""
-        raise NotImplementedError
-
-    async def aclose(self) -> None:
-        """Close the object from asyncio.  It is closed even if the task is cancelled meanwhile."""
-        await to_completion(self.close)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.aclose()
 
 
 class Named(Closing, Generic[H, R]):
