@@ -198,6 +198,11 @@ class Server(ServerState):
             conn.close(SERVER_STOPS)
         while self.closing:
             self._close(self.closing.popleft())
+        self._stop_watching()
+
+    def _stop_watching(self) -> None:
+        if self._epoll is None or self._space is None:
+            return  # the handler has called `stop` again while a connection was being closed
         if self._acceptor is not None:
             self._acceptor.close()
             self._acceptor = None

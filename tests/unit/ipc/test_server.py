@@ -1080,6 +1080,14 @@ def test_handler_may_stop_the_server(world: World, callback: str, monkeypatch: p
         sock.close()
 
 
+def test_handler_may_stop_a_server_that_is_stopping(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    clients, closed = [world.client(), world.client()], world.toy.closed
+    monkeypatch.setattr(world.toy, "closed", lambda conn: (closed(conn), world.server.stop()))
+    world.server.stop()
+    assert all(client.hung_up() for client in clients)
+    assert world.server.descriptor == -1
+
+
 def test_system_v_rings_serve_our_clients() -> None:
     world = World(sysv=True)
     world.server.start()
