@@ -45,6 +45,7 @@
 #define UNCONFIRMED 12 /* A node without a confirmed lease uses SHORT, for which every blind term waits. */
 #define TURNS     13 /* With a device, a term that is not covered is blind. */
 #define OVERLAP   14 /* A blind term also waits until the other side has stopped counting the device's vote. */
+#define LEAVE     15 /* A node that has announced its leave no longer resumes durable state by itself. */
 
 #define BIT(i)      (1 << (i))
 #define HAS(set, i) (((set) >> (i)) & 1)
@@ -127,6 +128,7 @@ byte newest = NODES;      /* the nodes whose view is the newest one */
 byte has_data = NODES;    /* the disks that have every acknowledged change */
 byte continuous;          /* the nodes that can have missed no term since their view began */
 byte writable;            /* the nodes that accept changes */
+byte leaving;             /* the nodes that have announced their leave, and are still stopping */
 #endif
 
 #ifdef SELF_FENCING
@@ -218,7 +220,7 @@ inline stop_daemon(i) {
     :: else -> wanted[i] = LEASED(wanted[i]); relied[i] = MIN(relied[i], wanted[i])
     fi;
 #ifdef DURABLE
-    continuous = continuous & ~BIT(i);
+    continuous = continuous & ~BIT(i); leaving = leaving & ~BIT(i);
 #endif
 #ifdef ADMIN
     command[i] = stored_command[i];
@@ -409,6 +411,14 @@ inline give_back(i) {
 }
 
 #ifdef DURABLE
+#define IS_CURRENT(i) (HAS(continuous, i) && !(RULE(LEAVE) && HAS(leaving, i)))
+
+/* Durable state sends its leave message at once, while the node's services may take long to stop. */
+inline on_leaving(i) {
+    leaving = leaving | BIT(i);
+    EACH(a, MEMBERS(i) & ~BIT(i)) released[a] = released[a] | BIT(i) END
+}
+
 /* The view change of aisexec/services/durable, as one step. */
 inline resume(i) {
     c = 0; source = N;
@@ -419,7 +429,7 @@ inline resume(i) {
         fi
     END;
     if
-    :: source < N && ((view[source] & ~c) == 0 || COVERS(c) || (HAS(continuous, source) && IS_EXCLUSIVE(i))) ->
+    :: source < N && ((view[source] & ~c) == 0 || COVERS(c) || (IS_CURRENT(source) && IS_EXCLUSIVE(i))) ->
         assert(HAS(has_data, source));  /* Invariant: no acknowledged change is lost. */
         EACH(a, MEMBERS(i)) view[a] = MEMBERS(i) END;
         newest = MEMBERS(i); has_data = has_data | newest; continuous = continuous | newest; writable = writable | newest
@@ -536,6 +546,7 @@ inline forget_all() {
 #elif defined(DURABLE)
 #define SERVICE(i) \
     :: d_step { HAS(in_term & ~writable, i) -> resume(i) } \
+    :: d_step { MAY_FAIL && HAS(in_term & ~leaving, i) -> FAIL; on_leaving(i) } \
     :: d_step { HAS(writable, i) -> write(i) }
 #else
 #define SERVICE(i) \
