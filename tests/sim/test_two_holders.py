@@ -16,7 +16,7 @@ from aisexec.services.ledger.term import Ring, begin_term
 from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster import agents
-from aisexec.sim.cluster.history import Notified
+from aisexec.sim.cluster.history import Notified, Violation
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.amf import cluster as workload
@@ -368,3 +368,51 @@ def test_no_timeout_overrides_a_member_whose_stop_has_failed(restarted):
     assert "fencing of alpha" in cluster.why("db", at="beta")[-1]
     cluster.fence_devices.fails = False
     assert cluster.wait(lambda: where(cluster, "db") == ["beta"], 60)
+
+
+RELIED_NOT_STORED = """
+seed 1
+nodes 1 2 3
+quorum provider=1
+heal 40
+0 token 1 10
+0 stall 2 3
+0 stall 3 3
+0 start 1
+0 start 2
+0 start 3
+1 use 2 10 amf
+9.9 token 1 1
+10 crash 1
+10 unplug 2
+10 unplug 3
+10.1 start 1
+10.1 start 2
+11.5 crash 1
+11.6 start 3
+"""
+
+
+def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
+    def check():
+        simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
+        network = simulation.network
+        disk = network.nodes[1].disk
+        store, is_stored, failed = disk.store, disk.is_stored, set()
+
+        def store_unless_full(name, content):
+            failed.discard(name)
+            if name == leases.LEDGER_FILE and 2.5 <= network.now < 10:
+                failed.add(name)
+            else:
+                store(name, content)
+
+        disk.store, disk.is_stored = store_unless_full, lambda name: name not in failed and is_stored(name)
+        history = simulation.run().history
+        network.end()
+        one_active.check(history)
+
+    check()
+    monkeypatch.setattr(leases.Leases, "_usable_lease_ms", lambda own: (own.relied or Record(3200)).lease_ms)
+    with pytest.raises(Violation):
+        check()

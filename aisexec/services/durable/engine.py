@@ -215,6 +215,7 @@ class Durable(Service):
         writer, ledger, term = self._writer, self._ledger, self._ledger.term
         # No other node can have formed a view since this node's, and none can do so now.
         is_current = self._lineage == ledger.memory.lineage and ledger.claim(Use.DURABLE) is Claim.EVERYTHING
+        is_current &= not self._is_leaving  # rule LEAVE: the others may have resumed without this node
         off = frozenset(term.absences) - {UNLISTED} if term is not None and is_current else NO_NODES
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
         return Status(

@@ -36,8 +36,10 @@ WITHOUT_REBOOT: Final = frozenset({"fence_kdump"})
 UNFENCING: Final = frozenset({"fence_scsi", "fence_mpath"})
 """The agents that protect nothing until each node has run their action `on` for itself."""
 
-FABRIC: Final = frozenset({"fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"})
-"""The agents that disable a port of a switch, and leave the node running."""
+FABRIC: Final = frozenset(
+    {"fence_aws_vpc_net", "fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"}
+)
+"""The agents that disable a port of a switch or a virtual network, and leave the node running."""
 
 HEURISTICS: Final = frozenset({"fence_heuristics_ping"})
 """The agents that only decide whether the rest of their level is tried, and do nothing to the node."""

@@ -208,12 +208,24 @@ class Leases:
         self.records[here] = record = wanted._replace(
             lease_ms=most.lease_ms, unleased=most.unleased, version=version
         )
-        self.lease_ms = self._unconfirmed_lease_ms() if self.relied is None else self.relied.lease_ms
+        self.lease_ms = self._usable_lease_ms()
         lacks = self.relied != _at_most(wanted, wanted) and here not in self._numbers and not self._in_flight
         if self._term is not None and (record != self._announced or lacks):
             self._announced = record
             self._in_flight += 1
             self._send(AnnounceLease(self._term, record))
+
+    def _usable_lease_ms(self) -> int:
+        """Return the length of this node's lease.
+
+        It grows only to a length that is confirmed and that a restart would find in the file (rule STORED),
+        because the guard may still enforce it then.
+        """
+        if self.relied is None:
+            return min(self.lease_ms or self.wanted.lease_ms, self._unconfirmed_lease_ms())
+        on_disk = self._disk.may_rely_on if self._disk.stored.relied is not None else []
+        kept = min((one.lease_ms for one in on_disk), default=0)
+        return min(self.relied.lease_ms, max(self.lease_ms, kept))
 
     def _unconfirmed_lease_ms(self) -> int:
         """Rule UNCONFIRMED: return a lease for which others wait, whatever their record of this node says."""

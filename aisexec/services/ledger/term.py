@@ -130,7 +130,7 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
             absences[nodeid] = Absence(0, Use.ALL, has_expired=True) if is_new else unknown
             continue
         if nodeid in doubted:  # the time counted so far may have been that of too short a lease
-            before = before._replace(wait_ms=full_wait, has_expired=False)
+            before = before._replace(wait_ms=max(full_wait, before.wait_ms), has_expired=False)
         # Rule EXCLUSIVE: unless the witnesses cover, the other side may believe that it is informed, too.
         is_suspect = before.is_suspect or is_merged or knowledge is not Knowledge.COVERED
         # A quorum device may have let the other side renew its lease until we got the vote.
