@@ -18,7 +18,7 @@ class StoredFiles:
     """Files in the current directory. Of several pending writes to one file, only the newest is made."""
 
     def __init__(self, failed: Callable[[str], object] = lambda text: None) -> None:
-        """`failed` is called, usually in the writer thread, with the file's name and the error."""
+        """`failed` is called in the writer thread with the file's name and the error."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
         self._unwritten: dict[str, bytes] = {}
@@ -41,11 +41,11 @@ class StoredFiles:
         if not self._has_synced_directory:
             # An earlier daemon may have died between a rename and its sync. The services acknowledge what
             # they have loaded as stored, so a power cut must not take it back.
-            self._has_synced_directory = True
             try:
                 _sync_directory()
-            except OSError as error:
-                self._failed(f"{name} in the state directory: {error.strerror}")
+                self._has_synced_directory = True
+            except OSError:  # the write reports the error, and is repeated until it succeeds
+                self.store(name, content)
         return content
 
     def store(self, name: str, content: bytes) -> None:

@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 from itertools import cycle
+from unittest.mock import patch
 
 import pytest
 
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import engine, tie, voters
+from aisexec.services.ledger.leases import LedgerDisk
 from aisexec.services.ledger.messages import BeginTerm, LastRing
 from aisexec.services.ledger.state import Phase
 from aisexec.services.votequorum.engine import VoteQuorum
@@ -17,7 +19,10 @@ from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import DEVICE_PID
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
+from aisexec.sim.programs import device
+from aisexec.sim.programs.program import Pending, pack
 from aisexec.sim.services.lck import exclusion
+from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 
 LINGERING_VOTE = """
@@ -226,6 +231,40 @@ heal 50
 19 lck.hold 2 12 1000
 """
 
+CONFIRMED_OFF_IN_TURN = """
+seed 1
+nodes 1 2 3 4 5
+quorum provider=1 device=1 qnetd=1
+heal 52
+0 start 1
+0 start 2
+0 start 3
+0 start 4
+0 start 5
+1 use 1 10 amf
+4 partition 1,2/3,4,5 48
+4 unvoted 1 40
+4 unvoted 2 40
+12 unplug 3
+13 amf.gone 1 10 3
+17 start 3
+21 unplug 4
+22 amf.gone 1 10 4
+26 start 4
+30 unplug 5
+31 amf.gone 1 10 5
+35 start 5
+38 use 3 13 lck
+38 lck.open 3 13 one
+38 lck.hold 3 13 1000
+38 use 1 11 lck
+38 lck.open 1 11 one
+38 lck.hold 1 11 1000
+44 unvoted 3 8
+44 unvoted 4 8
+44 unvoted 5 8
+"""
+
 
 def has_two_holders(plan, prepare):
     """Run a plan after `prepare` has added what plans cannot say, and judge only lock exclusion."""
@@ -270,8 +309,23 @@ def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatc
 
 def test_record_that_a_restarted_daemon_acknowledges_survives_a_power_cut(monkeypatch):
     assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
-    monkeypatch.setattr(Disk, "sync_files", lambda disk: None)
+    monkeypatch.setattr(Disk, "sync_files", lambda disk: None)  # the sync fails, and the daemon knows
+    assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
+    monkeypatch.setattr(LedgerDisk, "load", patch.object(Disk, "is_stored", lambda *_: True)(LedgerDisk.load))
     assert has_two_holders(UNSYNCED_RECORD, lambda network: None)
+
+
+def test_ring_without_quorum_accepts_no_proof_while_others_may_have_quorum():
+    """With master_wins, two of five nodes have enough votes, but so have the three that they confirm off."""
+    start = device.QuorumDevice.__init__
+
+    def start_as_master(self, *arguments):
+        start(self, *arguments)
+        layout, request = QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest.QDEVICE_MASTER_WINS
+        self.want(Pending("master", pack(layout, request, layout.size, device.NAME, 1)))
+
+    with patch.object(device.QuorumDevice, "__init__", start_as_master):
+        assert not has_two_holders(CONFIRMED_OFF_IN_TURN, lambda network: None)
 
 
 def test_last_man_standing_gives_quorum_to_two_partitions_but_only_one_acts(monkeypatch):

@@ -48,12 +48,14 @@ class LedgerDisk:
         self._poll: Alarm | None = None
 
     def load(self) -> LedgerFile:
-        """Read the file, which the machine has synced (rule RESYNC). A damaged one counts as a new disk."""
+        """Read the file. One that is damaged, or could not be synced (rule RESYNC), counts as a new disk."""
         machine = self._context.machine
         content = machine.load(LEDGER_FILE)
         if not content:
             return LedgerFile({}, has_new_disk=machine.has_new_disk)
         try:
+            if not machine.is_synced(LEDGER_FILE):
+                raise ValueError("it could not be synced")
             self.stored = self._written = codec.decode_file(content)
         except ValueError as error:
             text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
@@ -163,9 +165,10 @@ class Leases:
         is_lower |= wanted.stop_digest != before.stop_digest or wanted.tie_digest != before.tie_digest
         is_lower |= wanted.needed > before.needed > 0
         self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
+        longest_used = (self.relied or before).lease_ms  # an unconfirmed lease is at most the wanted one
+        if wanted.lease_ms < longest_used:
+            self._remember_longer_lease(longest_used)
         if self.relied is not None:
-            if wanted.lease_ms < self.relied.lease_ms:
-                self._remember_longer_lease(self.relied.lease_ms)
             self.relied = _at_most(self.relied, wanted)
         self._update()
 
@@ -198,10 +201,12 @@ class Leases:
         self._extend_lease()
         # The file has what this node wants, so that a restarted daemon asks for maintenance again.
         # It keeps a lease that was given up for as long as the guard may enforce it.
-        relied = self.relied
-        if relied is not None and relied.lease_ms < self._given_up.lease_ms:
-            relied = relied._replace(lease_ms=self._given_up.lease_ms)
-        self._disk.store(LedgerFile({**self.records, here: wanted}, relied, self.has_new_disk))
+        own, relied = wanted, self.relied
+        if relied is None:
+            own = own._replace(lease_ms=max(own.lease_ms, self._given_up.lease_ms))
+        else:
+            relied = relied._replace(lease_ms=max(relied.lease_ms, self._given_up.lease_ms))
+        self._disk.store(LedgerFile({**self.records, here: own}, relied, self.has_new_disk))
         most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
         # A version that is not on the disk yet could be used again, with other contents, after a crash.
         version = self._disk.stored.records.get(here, Record()).version

@@ -1,5 +1,6 @@
 """Tests of small files that survive a power cut."""
 
+import errno
 import os
 
 from aisexec.host.stored_files import StoredFiles
@@ -37,3 +38,19 @@ def test_directory_is_synced_once_before_a_file_of_an_earlier_daemon_is_returned
     files = StoredFiles()
     assert files.load("a") == files.load("a") == b"renamed"
     assert synced == [tmp_path.stat().st_ino]
+
+
+def test_file_does_not_count_as_synced_if_its_directory_cannot_be(tmp_path, monkeypatch):
+    def fail(descriptor):
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a").write_bytes(b"renamed")
+    monkeypatch.setattr(os, "fsync", fail)
+    failures = []
+    files = StoredFiles(failures.append)
+    assert files.load("a") == b"renamed"
+    assert not files.is_synced("a")
+    files.close()
+    assert not files.is_synced("a")
+    assert failures == ["a in the state directory: Input/output error"]
