@@ -198,8 +198,7 @@ def test_sound_cluster_has_no_single_point_of_failure():
         everything,
         re.M,
     )
-    row = r"^db +3\.\d s +at least [67]\.\d s, when alpha dies\s+when alpha and beta die"
-    assert re.search(row, text, re.M)
+    assert re.search(r"^db +4\.\d s +at least 7\.\d s, when alpha dies\s+when alpha and beta die", text, re.M)
 
 
 def test_results_are_available_as_json():
@@ -347,7 +346,7 @@ def test_every_kind_of_service_recovers(form):
         assert effect.after == ((1,) if failure.kind == "crash" else (2,))
         downtime[failure.kind] = effect.downtime
     stop_timeout = 2 if form == "agent" else 0  # without fencing, a takeover waits for it
-    assert 5.5 < downtime["node"] - stop_timeout < 7
+    assert 5.8 < downtime["node"] - stop_timeout < 7.3
     assert 1 <= downtime["crash"] < 4
     assert 0 < downtime["move"] < 2.5
 

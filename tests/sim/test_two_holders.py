@@ -9,6 +9,7 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.amf.cluster import sync
 from aisexec.services.amf.cluster.readoption import Readoption
+from aisexec.services.lease_length import with_drift
 from aisexec.services.ledger import engine, fencing, leases, term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
@@ -315,7 +316,7 @@ def test_waived_fence_waits_for_a_node_that_may_keep_its_mount_after_a_pause():
     assert cluster.wait(lambda: beta.is_released(1, Use.LOCKS), 10)
     since = cluster.now
     assert cluster.runs("web", "beta")
-    assert cluster.now - since == pytest.approx(beta.lease + beta.stop_time(1), abs=0.3)
+    assert cluster.now - since == pytest.approx(with_drift(beta.lease) + beta.stop_time(1), abs=0.3)
 
 
 def test_node_with_a_longer_token_timeout_does_not_undo_its_fence(monkeypatch):
