@@ -165,6 +165,14 @@ def records_of(plan):
     return result.history.records
 
 
+def test_majority_that_waits_for_all_nodes_accepts_proof_despite_a_tie_breaker():
+    plan = "seed 1\nnodes 1 2 3\nquorum provider=1 wait_for_all=1 tie_breaker=1\nheal 20\n"
+    plan += "".join(f"0 start {nodeid}\n2 unplug {nodeid}\n" for nodeid in (1, 2, 3))
+    plan += "3 start 1\n3 start 2\n5 use 1 10 amf\n6 amf.gone 1 10 3\n"
+    plan += "7 use 2 12 lck\n7 lck.open 2 12 one\n7 lck.hold 2 12 1000\n"
+    assert any(isinstance(one, Notified) and one.event == "works" for one in records_of(plan))
+
+
 def test_maintenance_is_acknowledged_only_when_the_node_needs_no_lease():
     cluster = running()
     cluster.profile = replace(cluster.profile, latency=0.02)  # its announcement is in flight for a while

@@ -43,6 +43,15 @@ EMPTY_TABLE = f"""{THREE}heal 20
 15.1 start 3
 """
 
+GROWN_AND_CRASHED = f"""{THREE}heal 25
+0 start 1
+6 crash 1
+6.1 start 1
+6.1 start 2
+6.1 start 3
+6.16 crash 1
+"""
+
 GROWN = f"""{THREE}heal 20
 0 start 1
 0 partition 1/2,3 20
@@ -156,6 +165,7 @@ def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(ou
         network.nodes[1].options = saved["grown"]
 
     assert not outcome(GROWN, alone, [(4, grow)])
+    assert not outcome(GROWN_AND_CRASHED, alone, [(4, grow)])
     monkeypatch.setattr(ServiceLease, "_limit_inherited_lease", lambda self: None)
     assert outcome(GROWN, alone, [(4, grow)])
 

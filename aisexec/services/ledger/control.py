@@ -151,11 +151,11 @@ class Control(Explanations):
         """Accept an operator's word that an absent node is off. Return False if that needs quorum.
 
         Outside a term, the node could boot and join another partition without our knowledge. That is
-        impossible only if this ring merely waits for all nodes (`wait_for_all`), and no other can get quorum.
+        ruled out only if this ring has a majority, and merely waits for all nodes (`wait_for_all`).
         """
-        voter_set, members = voters(self.context), set(self.context.members)
-        is_only_candidate = self.is_two_node or voter_set.covers(members)
-        if self.term is None and not (voter_set.of(members) >= voter_set.needed and is_only_candidate):
+        voter_set = voters(self.context)
+        has_majority = 2 * voter_set.of(set(self.context.members)) > voter_set.total
+        if self.term is None and not (has_majority or self.is_two_node):
             return False
         if self.term is None:
             self._off_in_ring.add(nodeid)

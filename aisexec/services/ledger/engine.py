@@ -112,8 +112,8 @@ class Ledger(OwnRecord):
 
     def start(self) -> None:
         stored = self._leases.load()
-        self._wants_unleased, self._stop_ms = Use.SERVICES in stored.unleased, stored.stop_ms
-        self._stop_digest = stored.stop_digest
+        self._wants_unleased = Use.SERVICES in stored.unleased or self.is_only_node
+        self._stop_ms, self._stop_digest = stored.stop_ms, stored.stop_digest
         self._leases.want(self._wanted_record())
         if not self._leases.has_new_disk:
             self.memory.clients_stop_at = self.context.now + STOPPING

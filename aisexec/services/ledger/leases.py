@@ -48,19 +48,19 @@ class LedgerDisk:
         self._poll: Alarm | None = None
 
     def load(self) -> LedgerFile:
-        """Read the file. One that is damaged, or could not be synced (rule RESYNC), counts as a new disk."""
+        """Read the file. A damaged one counts as a new disk."""
         machine = self._context.machine
         content = machine.load(LEDGER_FILE)
         if not content:
             return LedgerFile({}, has_new_disk=machine.has_new_disk)
         try:
-            if not machine.is_synced(LEDGER_FILE):
-                raise ValueError("it could not be synced")
             self.stored = self._written = codec.decode_file(content)
         except ValueError as error:
             text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
             self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
             return LedgerFile({}, has_new_disk=True)
+        if not machine.is_synced(LEDGER_FILE):  # rule RESYNC: acknowledge nothing until it is
+            self._write(SYNC_POLL_MIN)
         return self.stored
 
     @property

@@ -58,6 +58,7 @@ class OwnRecord(Control):
 
     def want_unleased(self, wanted: bool) -> None:
         """Ask to run services without a lease, or give that up once the guard enforces a lease again."""
+        wanted |= self.is_only_node  # nodes that are added later must know that the guard has no lease
         if wanted != self._wants_unleased:
             self._wants_unleased = wanted
             self._leases.want(self._wanted_record())
