@@ -17,7 +17,7 @@ from aisexec.services.ledger.term import Ring, begin_term
 from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster import agents
-from aisexec.sim.cluster.history import Notified, Violation
+from aisexec.sim.cluster.history import Notified
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.amf import cluster as workload
@@ -395,9 +395,9 @@ heal 40
 
 
 def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
-    def check():
+    def lease_while_the_disk_is_full():
         simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
-        network = simulation.network
+        network, seen = simulation.network, []
         disk = network.nodes[1].disk
         store, is_stored, failed = disk.store, disk.is_stored, set()
 
@@ -409,11 +409,12 @@ def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
                 store(name, content)
 
         disk.store, disk.is_stored = store_unless_full, lambda name: name not in failed and is_stored(name)
+        network.at(9.8, lambda: seen.append(network.nodes[1].executive.services[Ledger.id].lease))
         history = simulation.run().history
         network.end()
         one_active.check(history)
+        return seen[0]
 
-    check()
+    assert lease_while_the_disk_is_full() == 3.2
     monkeypatch.setattr(leases.Leases, "_usable_lease_ms", lambda own: (own.relied or Record(3200)).lease_ms)
-    with pytest.raises(Violation):
-        check()
+    assert lease_while_the_disk_is_full() == 23
