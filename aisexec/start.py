@@ -169,11 +169,7 @@ def _serve(
 
     run_in_loop = gevent.get_hub().loop.run_callback_threadsafe
 
-    def not_stored(text: str) -> None:
-        advice = "The state kept in this file will be lost when the daemon restarts."
-        run_in_loop(log_main, LOG_WARNING, f"Cannot write {text}. {advice}")
-
-    files = StoredFiles(not_stored)
+    files = StoredFiles(lambda text: run_in_loop(log_main, LOG_WARNING, text))
     machine = LocalMachine(files=files)
     machine.has_new_disk = has_new_disk
 

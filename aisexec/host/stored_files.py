@@ -18,7 +18,7 @@ class StoredFiles:
     """Files in the current directory. Of several pending writes to one file, only the newest is made."""
 
     def __init__(self, failed: Callable[[str], object] = lambda text: None) -> None:
-        """`failed` is called in the writer thread with the file's name and the error."""
+        """`failed` gets a message for the log. It may be called in the writer thread."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
         self._unwritten: dict[str, bytes] = {}
@@ -36,7 +36,11 @@ class StoredFiles:
         try:
             with open(name, "rb") as file:
                 content = file.read()
-        except OSError:
+        except FileNotFoundError:
+            return b""
+        except OSError as error:
+            text = f"Cannot read {name} in the state directory: {error.strerror}"
+            self._failed(f"{text}. It is treated as empty. Check the disk and the file's permissions.")
             return b""
         if not self._has_synced_directory:
             # An earlier daemon may have died between a rename and its sync. The services acknowledge what
@@ -94,7 +98,8 @@ class StoredFiles:
                 self._unwritten.pop(name, None)
             except OSError as error:
                 if name not in self._unwritten:  # it is retried until the disk has room
-                    self._failed(f"{name} in the state directory: {error.strerror}")
+                    text = f"Cannot write {name} in the state directory: {error.strerror}"
+                    self._failed(f"{text}. The state in this file will be lost when the daemon restarts.")
                 self._unwritten[name] = content
             with self._changed:
                 if self._waiting[name] is content:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from aisexec.icmap import text, u32
 from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.cluster.history import Ended
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
@@ -55,6 +60,12 @@ def test_fence_race_is_won_by_the_node_running_services():
     cluster.pass_time(20)
     assert cluster.fence_devices.switched == [("alpha", "off")]
     assert cluster.running("web") == ["beta"]
+
+
+def test_server_that_is_shutting_down_does_not_fence_its_peer():
+    plan = parse((Path(__file__).parent / "found" / "ledger-leaving-node-resumes.plan").read_text())
+    ends = [one for one in run(plan, trace=False).history.records if isinstance(one, Ended)]
+    assert [(one.incarnation[0], one.how) for one in ends] == [(1, "leave")]
 
 
 def test_failover_waits_for_fencing_to_succeed():

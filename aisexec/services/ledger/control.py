@@ -104,6 +104,11 @@ class Control(Explanations):
                 for stop_time in (None, *self._service_waits):
                     yield self.memory.deadlines[nodeid] + self._grace(nodeid, Use.SERVICES, stop_time)
 
+    def on_leaving(self) -> bool:
+        self._is_leaving = True
+        self.context.call_later(0.0, self.update)
+        return False
+
     def await_nodes(self, use: Use, nodes: Set[int]) -> None:
         """Declare the absent nodes that hold something according to a service's table, so that they are
         fenced.
@@ -124,6 +129,8 @@ class Control(Explanations):
 
     def _fence_candidates(self, term: Term) -> Iterator[tuple[int, float]]:
         """Yield the nodes that have to be fenced, each with the earliest time for that."""
+        if self._is_leaving and self.is_two_node:
+            return  # it would power off the only server that stays
         fenced = self.known_off | self.memory.cut_off | self._cut_off_in_term
         for nodeid in self._all_blocking() - fenced - {UNLISTED}:
             if not self._policy.is_in_maintenance(nodeid):

@@ -108,7 +108,7 @@ class LedgerState(Service):
         """The lowest estimate of each absent node's stop time. A later reload must not undo its release."""
         self._service_waits: set[float] = set()
         """The stop times of single services that AMF has asked about, for which timers are needed."""
-        self._has_failed_stop = False
+        self._has_failed_stop = self._is_leaving = False
         self._failed_stops: set[int] = set()
         self._subscribers: list[Callable[[], None]] = []
         self._answers: object = None

@@ -27,7 +27,7 @@ def test_write_failure_is_reported(tmp_path, monkeypatch):
     files.store("a", b"one")
     files.close()
     assert len(failures) == 1
-    assert failures[0].startswith("a in the state directory: ")
+    assert failures[0].startswith("Cannot write a in the state directory: ")
 
 
 def test_directory_is_synced_once_before_a_file_of_an_earlier_daemon_is_returned(tmp_path, monkeypatch):
@@ -53,4 +53,14 @@ def test_file_does_not_count_as_synced_if_its_directory_cannot_be(tmp_path, monk
     assert not files.is_synced("a")
     files.close()
     assert not files.is_synced("a")
-    assert failures == ["a in the state directory: Input/output error"]
+    (failure,) = failures
+    assert failure.startswith("Cannot write a in the state directory: Input/output error.")
+
+
+def test_unreadable_file_is_reported_and_a_missing_one_is_not(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a").mkdir()
+    failures = []
+    files = StoredFiles(failures.append)
+    assert files.load("a") == files.load("b") == b""
+    assert [one.split(".")[0] for one in failures] == ["Cannot read a in the state directory: Is a directory"]
