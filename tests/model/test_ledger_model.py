@@ -10,6 +10,7 @@ import pytest
 MODEL = Path(__file__).parents[2] / "model" / "ledger.pml"
 TABLES = MODEL.with_name("tables.pml")
 DISK = MODEL.with_name("disk.pml")
+REVERTED = MODEL.with_name("reverted.pml")
 SPLIT = MODEL.with_name("split.pml")
 SUCCESSION = MODEL.with_name("succession.pml")
 
@@ -130,6 +131,12 @@ def test_split_keeps_one_holder_only_with_all_its_rules(options, tmp_path):
 @pytest.mark.parametrize("options", ["", *(f"WITHOUT={rule}" for rule in rules_of(DISK))])
 def test_file_is_as_safe_as_an_atomic_write_only_with_all_its_rules(options, tmp_path):
     assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, DISK)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("options", ["", *(f"WITHOUT={rule}" for rule in rules_of(REVERTED))])
+def test_lease_is_awaited_after_a_rollback_only_with_all_its_rules(options, tmp_path):
+    assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, REVERTED)
 
 
 @pytest.mark.more

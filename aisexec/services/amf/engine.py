@@ -447,14 +447,15 @@ class Amf(Service):
         self._coordinator.announce_claim()
         self._takeover.release()
         self._replicas.update()  # its report names the term, and this node may get quorum after the others
-        if self.status.synchronised and self.table.maintenance:
+        must_limit = self._service_lease.is_unlimited and self._takeover.may_be_replaced
+        if must_limit or (self.status.synchronised and self.table.maintenance):
             self._service_lease.update_maintenance()
+        if self.status.synchronised and self._ledger.wants_unleased and not self.table.maintenance:
+            self._supervisor.update_lease()
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         if new.amf != self.table.cluster:
             self._reload(new.amf)
-        if old.quorum.two_node and not new.quorum.two_node:  # the guard has to enforce a lease from now on
-            self._service_lease.update_maintenance()
         self._on_ledger_changed()
 
     def on_definitions_changed(self) -> None:

@@ -64,6 +64,8 @@ TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
 _U32_MAX: Final = 2**32 - 1
 
+_IS_REVERTED: Final = 0x80
+"""A flag of a record. The following ones belong to a hello."""
 _HAS_NEW_DISK: Final = 1
 _WINS_TIE: Final = 2
 _HAS_COMPLETE_TABLES: Final = 4
@@ -132,7 +134,7 @@ def decode_hello(data: bytes) -> Hello:
 
 
 def _record_to_numbers(record: Record) -> tuple[int, ...]:
-    flags = int(record.unleased) | int(record.policy) << 8
+    flags = int(record.unleased) | int(record.policy) << 8 | _IS_REVERTED * record.is_reverted
     rest = record.disk, record.version, record.lost_with, record.stop_ms, record.reset_ms, record.stop_digest
     return record.lease_ms, flags, record.needed, record.level, *rest, record.tie_digest
 
@@ -141,9 +143,10 @@ def _record_to_numbers(record: Record) -> tuple[int, ...]:
 def _record_from_numbers(
     lease_ms: int, flags: int, needed: int, level: int, disk: int, version: int, *rest: int
 ) -> Record:
-    lost_with, *times = rest
+    lost_with, stop_ms, reset_ms, stop_digest, tie_digest = rest
     policy, level = Policy(flags >> 8 & Policy.ALL), level & 0xFFFF
-    return Record(lease_ms, _use(flags), needed, level, disk, version, lost_with, policy, *times)
+    details = policy, stop_ms, reset_ms, stop_digest, tie_digest, bool(flags & _IS_REVERTED)
+    return Record(lease_ms, _use(flags), needed, level, disk, version, lost_with, *details)
 
 
 def _use(number: int) -> Use:
@@ -201,7 +204,7 @@ def encode_file(ledger: LedgerFile) -> bytes:
 
 def _record_to_json(record: Record) -> dict[str, object]:
     saved = {**record._asdict(), "unleased": [str(use.name).lower() for use in record.unleased]}
-    for optional in ("lost_with", "stop_ms", "reset_ms", "stop_digest", "tie_digest"):
+    for optional in ("lost_with", "stop_ms", "reset_ms", "stop_digest", "tie_digest", "is_reverted"):
         if not saved[optional]:
             del saved[optional]
     if saved.pop("policy"):
@@ -231,8 +234,11 @@ def _record_from_json(saved: Any) -> Record:
     )
     level, lost_with = _number(saved["level"], 0xFFFF), _number(saved.get("lost_with", 0))
     policy = Policy(sum({Policy[name.upper()] for name in saved.get("policy", ())}) & Policy.ALL)
-    times = (_number(saved.get(name, 0)) for name in ("stop_ms", "reset_ms", "stop_digest", "tie_digest"))
-    return Record(lease_ms, unleased, needed, level, disk, version, lost_with, policy, *times)
+    stop_ms, reset_ms, stop_digest, tie_digest = (
+        _number(saved.get(name, 0)) for name in ("stop_ms", "reset_ms", "stop_digest", "tie_digest")
+    )
+    details = policy, stop_ms, reset_ms, stop_digest, tie_digest, bool(saved.get("is_reverted"))
+    return Record(lease_ms, unleased, needed, level, disk, version, lost_with, *details)
 
 
 def _number(value: object, most: int = _U32_MAX) -> int:

@@ -50,7 +50,8 @@ class Control(Explanations):
             self.memory.last_ring = LastRing(self._ring_seq, self._members)
         passed = sum(time <= self.context.now for time in self._release_times())
         failing = sorted(self._failed_stops)
-        answers = self.is_deciding, term and term.id, released, cleared, passed, self.is_unleased, failing
+        own = self.is_unleased, self._wants_unleased, self._kept_uses
+        answers = self.is_deciding, term and term.id, released, cleared, passed, own, failing
         if answers != self._answers:
             self._answers = answers
             for on_change in self._subscribers:

@@ -21,6 +21,7 @@ from aisexec.services.ledger.messages import (
     Stored,
     TermId,
     TermMessage,
+    Use,
 )
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR
@@ -45,6 +46,8 @@ class LedgerDisk:
         self._written = self.stored
         self._unsynced: set[Record] = set()
         """The `relied` of every write since `stored`. Any of them may reach the disk (rule PENDING)."""
+        self.unleased = Use.NONE
+        """What this node would announce as unleased if it restarted now, whichever write it found."""
         self._poll: Alarm | None = None
 
     def load(self) -> LedgerFile:
@@ -59,9 +62,13 @@ class LedgerDisk:
             text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
             self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
             return LedgerFile({}, has_new_disk=True)
+        self.unleased = self._own_unleased()
         if not machine.is_synced(LEDGER_FILE):  # rule RESYNC: acknowledge nothing until it is
             self._write(SYNC_POLL_MIN)
         return self.stored
+
+    def _own_unleased(self) -> Use:
+        return self._written.records.get(self._context.nodeid, Record()).unleased
 
     @property
     def is_synced(self) -> bool:
@@ -77,6 +84,7 @@ class LedgerDisk:
         """Start writing the file, unless it has these contents already."""
         if contents != self._written:
             self._written = contents
+            self.unleased &= self._own_unleased()
             if contents.relied is not None:
                 self._unsynced.add(contents.relied)
             self._write(SYNC_POLL_MIN)
@@ -92,7 +100,7 @@ class LedgerDisk:
 
     def _check(self, pause: float) -> None:
         if self._context.machine.is_synced(LEDGER_FILE):
-            self._poll, self.stored = None, self._written
+            self._poll, self.stored, self.unleased = None, self._written, self._own_unleased()
             self._unsynced.clear()
             self._on_stored()
         elif pause < SYNC_POLL_MAX:
@@ -127,8 +135,10 @@ class Leases:
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
         self.lease_ms = 0
         """The length of this node's lease."""
+        self.unleased = Use.NONE
+        """What this node keeps without a lease."""
         self._is_upgraded = False
-        """True if this node has had no ledger so far, so that no disk has an older record of it."""
+        """True if this node has taken over the guard of release 1.3.4, whose leases must agree anyway."""
         self._given_up = Record()
         """A longer lease that this node's clients may still be using, until `_given_up_timer` fires."""
         self._given_up_timer: Alarm | None = None
@@ -151,7 +161,8 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
-        self._is_upgraded = not (stored.records or stored.has_new_disk)
+        has_had_ledger = stored.records or stored.has_new_disk
+        self._is_upgraded = self._context.machine.has_earlier_guard and not has_had_ledger
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -166,16 +177,18 @@ class Leases:
         is_lower |= wanted.needed > before.needed > 0
         self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
         longest_used = (self.relied or before).lease_ms  # an unconfirmed lease is at most the wanted one
-        if wanted.lease_ms < longest_used:
-            self._remember_longer_lease(longest_used)
+        # Lock clients learn of a lease only when they next ask. AMF reports when its guard has one.
+        unleased = before.unleased & ~wanted.unleased & Use.LOCKS
+        if wanted.lease_ms < longest_used or unleased:
+            self._remember_longer_lease(Record(longest_used, unleased))
         if self.relied is not None:
             self.relied = _at_most(self.relied, wanted)
         self._update()
 
-    def _remember_longer_lease(self, lease_ms: int) -> None:
+    def _remember_longer_lease(self, given_up: Record) -> None:
         if self._given_up_timer is not None:
             self._given_up_timer.cancel()
-        self._given_up = self._given_up.join(Record(lease_ms))
+        self._given_up = self._given_up.join(given_up)
         self._given_up_timer = self._context.call_later(
             self._given_up.lease_ms / 1000, self._forget_longer_lease
         )
@@ -213,24 +226,25 @@ class Leases:
         self.records[here] = record = wanted._replace(
             lease_ms=most.lease_ms, unleased=most.unleased, version=version
         )
-        self.lease_ms = self._usable_lease_ms()
+        self.lease_ms, self.unleased = self._usable_lease()
         lacks = self.relied != _at_most(wanted, wanted) and here not in self._numbers and not self._in_flight
         if self._term is not None and (record != self._announced or lacks):
             self._announced = record
             self._in_flight += 1
             self._send(AnnounceLease(self._term, record))
 
-    def _usable_lease_ms(self) -> int:
-        """Return the length of this node's lease.
+    def _usable_lease(self) -> tuple[int, Use]:
+        """Return the length of this node's lease, and what it keeps without one.
 
-        It grows only to a length that is confirmed and that a restart would find in the file (rule STORED),
-        because the guard may still enforce it then.
+        Both grow only to what is confirmed and what a restart would find in the file (rule STORED), because
+        the guard may still enforce it then.
         """
         if self.relied is None:
-            return min(self.lease_ms or self.wanted.lease_ms, self._unconfirmed_lease_ms())
+            return min(self.lease_ms or self.wanted.lease_ms, self._unconfirmed_lease_ms()), Use.NONE
         on_disk = self._disk.may_rely_on if self._disk.stored.relied is not None else []
-        kept = min((one.lease_ms for one in on_disk), default=0)
-        return min(self.relied.lease_ms, max(self.lease_ms, kept))
+        kept = Record(min((one.lease_ms for one in on_disk), default=0), self._disk.unleased)
+        usable = _at_most(self.relied, kept.join(Record(self.lease_ms, self.unleased)))
+        return usable.lease_ms, usable.unleased
 
     def _unconfirmed_lease_ms(self) -> int:
         """Rule UNCONFIRMED: return a lease for which others wait, whatever their record of this node says."""

@@ -81,6 +81,13 @@ class Record(NamedTuple):
     """Identifies the stop times of its single services. Zero means that only `stop_ms` is certain."""
     tie_digest: int = 0
     """Identifies what decides an even split for it: a tie breaker or a quorum device. Zero means nothing."""
+    is_reverted: bool = False
+    """True if it has had a ledger, and has since been a member that ran corosync or release 1.3.4."""
+
+    @property
+    def has_ledger(self) -> bool:
+        """True if the node announced its own record when it was last a member."""
+        return self.level > 0 and not self.is_reverted
 
     def join(self, other: Record) -> Record:
         """Return the newer of two records of one node, or else a record that is safe whichever is newer."""
@@ -111,7 +118,8 @@ class Record(NamedTuple):
         version = self.version if disk else 0
         stop_digest = self.stop_digest if self.stop_digest == other.stop_digest else 0
         digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else UNKNOWN_TIE
-        return Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
+        joined = Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
+        return joined._replace(is_reverted=self.is_reverted and other.is_reverted)
 
 
 class Absence(NamedTuple):

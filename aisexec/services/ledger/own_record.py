@@ -25,6 +25,7 @@ class OwnRecord(Control):
 
     def _wanted_record(self) -> Record:
         unleased = self._two_node_uses | (Use.SERVICES if self._wants_unleased else Use.NONE)
+        unleased |= Use.LOCKS if self.is_only_node else Use.NONE
         lease_ms = ceil(1000 * configured_lease(self.context))
         needed = voters(self.context).needed
         record = Record(lease_ms, unleased, needed, LEVEL, policy=self._configured_policy())
@@ -45,6 +46,8 @@ class OwnRecord(Control):
         # Unlike a file that one node starts with, a reload is a decision that all running nodes share.
         if Policy.FENCE_REQUIRED in self._leases.wanted.policy and not self.fencing.config.is_required:
             self._fence_waived = self._leases.records.keys() - self._members
+        # If `two_node` has ended, the guard has no lease until AMF says so with `want_unleased`.
+        self._wants_unleased |= Use.SERVICES in self._leases.wanted.unleased & ~self._two_node_uses
         self._configure_unfencing()
         self._leases.want(self._wanted_record())
 
@@ -55,6 +58,11 @@ class OwnRecord(Control):
             return True
         known = [voters(context), *(() if term is None else [term.voters])]
         return cautious_voters(most_cautious(known), self._leases.records).covers(disks)
+
+    @property
+    def wants_unleased(self) -> bool:
+        """True while this node announces that its services may run without a lease, `two_node` aside."""
+        return self._wants_unleased
 
     def want_unleased(self, wanted: bool) -> None:
         """Ask to run services without a lease, or give that up once the guard enforces a lease again."""

@@ -161,8 +161,7 @@ class ReleaseRules(LedgerState):
     @property
     def is_unleased(self) -> bool:
         """True if every partition that could take over this node's services will wait for proof."""
-        relied = self._leases.relied
-        return self._wants_unleased and relied is not None and Use.SERVICES in relied.unleased
+        return self._wants_unleased and Use.SERVICES in self._leases.unleased
 
     def may_inherit_unlimited_lease(self, *, in_maintenance: bool) -> bool:
         """Return True if the guard may keep an unlimited lease that an earlier daemon has given it.
@@ -171,7 +170,7 @@ class ReleaseRules(LedgerState):
         """
         relied = self._leases.relied
         is_wanted = in_maintenance or Use.SERVICES in self._two_node_uses
-        return self.is_only_node or (is_wanted and (relied is None or Use.SERVICES in relied.unleased))
+        return self.is_only_node or (is_wanted and (relied is None or Use.SERVICES in self._leases.unleased))
 
     @property
     def is_fence_required_here(self) -> bool:

@@ -152,7 +152,7 @@ class LedgerState(Service):
 
     def has_ledger(self, nodeid: int) -> bool:
         """Return True if a node is known to announce its own record, which release 1.3.4 does not."""
-        return self._leases.records.get(nodeid, Record()).level > 0
+        return self._leases.records.get(nodeid, Record()).has_ledger
 
     def _policy_of(self, nodeid: int) -> Policy:
         return self._leases.records.get(nodeid, Record()).policy
@@ -186,8 +186,7 @@ class LedgerState(Service):
     @property
     def _kept_uses(self) -> Use:
         """Those of `_two_node_uses` that the peer knows of (rule COVER): a reload may just have set them."""
-        relied = self._leases.relied
-        return Use.NONE if relied is None else self._two_node_uses & relied.unleased
+        return self._two_node_uses & self._leases.unleased
 
     def name_of(self, nodeid: int) -> str:
         """Return a node's name, even if a reload has removed it from the nodelist."""

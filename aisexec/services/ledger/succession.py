@@ -57,5 +57,5 @@ def is_successor(hellos: Mapping[int, Hello], members: Set[int], voters: VoterSe
 
 def _has_tie_breaker(hellos: Mapping[int, Hello], voters: VoterSet) -> bool:
     """Return True if all nodes choose the tie breaker in the same way."""
-    digests = {record.tie_digest for record in joined_records(hellos).values() if record.level}
+    digests = {record.tie_digest for record in joined_records(hellos).values() if record.has_ledger}
     return len(digests) == 1 and any(digests) and not voters.device

@@ -12,7 +12,17 @@ from enum import IntEnum
 from functools import reduce
 
 from aisexec.services.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
-from aisexec.services.ledger.messages import NO_TERM, UNLISTED, Absence, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.messages import (
+    LEVEL,
+    NO_TERM,
+    UNLISTED,
+    Absence,
+    BeginTerm,
+    Hello,
+    Record,
+    TermId,
+    Use,
+)
 from aisexec.services.ledger.voters import VoterSet
 
 
@@ -108,7 +118,7 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         records[nodeid] = _after_disk_loss(everything.get(nodeid, ring.default), hellos, ring, voters)
     for nodeid in absent - {UNLISTED} if ring.is_rivalled else ():
         records[nodeid] = records.get(nodeid, ring.default).without_lease()
-    records.update(dict.fromkeys(ring.without_ledger, ring.default))
+    records.update(_records_without_ledger(everything, ring.members - hellos.keys(), ring))
     records.update({nodeid: hello.records.get(nodeid, Record()) for nodeid, hello in hellos.items()})
 
     # A member that comes from another term brings tables of its own, and the services may prefer those.
@@ -157,6 +167,35 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         ring.voters,
         unreported,
     )
+
+
+def _records_without_ledger(known: Mapping[int, Record], members: Set[int], ring: Ring) -> dict[int, Record]:
+    """Return the records of the members that run release 1.3.4, and of reverted ones that run corosync.
+
+    Rule KEEP: a reverted node relies on its old ledger file when it returns, so its lease stays on record.
+    """
+    records = dict.fromkeys(ring.without_ledger, ring.default)
+    for nodeid in members & known.keys():
+        old = known[nodeid]
+        if old.level or old.is_reverted:
+            new = records.get(nodeid, Record(level=LEVEL))  # corosync does not lower the cluster's level
+            lease_ms, unleased = max(old.lease_ms, ring.default.lease_ms), old.unleased | new.unleased
+            records[nodeid] = new._replace(
+                lease_ms=lease_ms, unleased=unleased, lost_with=old.lost_with, is_reverted=True
+            )
+    return records
+
+
+def _lost_ledgers(hellos: Mapping[int, Hello], ring: Ring) -> set[int]:
+    """Return the members with a new disk, and those whose disk is not read any more (rule REVERTED)."""
+    silent = ring.members - hellos.keys()
+    reverted = {
+        nodeid
+        for hello in hellos.values()
+        for nodeid in silent & hello.records.keys()
+        if hello.records[nodeid].has_ledger
+    }
+    return reverted | {nodeid for nodeid, hello in hellos.items() if hello.has_new_disk}
 
 
 def suspected_by_witnesses(hellos: Mapping[int, Hello], term: TermId, *, by_epochs: bool) -> set[int]:
@@ -253,7 +292,7 @@ def _after_disk_loss(record: Record, hellos: Mapping[int, Hello], ring: Ring, vo
 
     A node relies only on a record whose disks cover, so one of any members that have quorum has it.
     """
-    new = {nodeid for nodeid, hello in hellos.items() if hello.has_new_disk}
+    new = _lost_ledgers(hellos, ring)
     intact = ring.members - new - {record.lost_with}
     if intact & hellos.keys() and not voters.others_cover(intact):
         return record._replace(lost_with=0)
@@ -269,4 +308,5 @@ def _may_have_lost_records(hellos: Mapping[int, Hello], ring: Ring, voters: Vote
     if len(new) == len(hellos) > 1:
         return False
     # A record needs disks that cover, or all nodes. So another member has it if the others have quorum.
-    return any(voters.others_cover(ring.members - {nodeid}) or len(hellos) == 1 for nodeid in new)
+    lost = _lost_ledgers(hellos, ring)
+    return any(voters.others_cover(ring.members - {one}) or hellos.keys() == {one} for one in lost)

@@ -1,6 +1,6 @@
 """Reverted nodes: those that have run aisexec, and have returned as corosync without leaving cleanly.
 
-The guard of such a node may still run services. The ledger judges only absent nodes, and drops the node's
+The guard of such a node may still run services. The ledger judges only absent nodes, and replaces the node's
 record when the next term begins, so the wait is worked out before that and is kept here.
 """
 

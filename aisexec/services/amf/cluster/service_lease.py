@@ -53,6 +53,8 @@ class ServiceLease:
             self._extend_guard_lease,
         )
         self._guard_lease_end = 0.0
+        self.is_unlimited = False
+        """True if the last lease that this daemon has given the guard has no end."""
         self._inherited_end: float | None = None
         """The latest end of the lease that an earlier daemon has given the guard."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
@@ -120,7 +122,7 @@ class ServiceLease:
                 self._extend_guard_lease(self._context.rotation_began_at + self._takeover.ledger.lease)
         elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
             self.lease.start()  # it expired while it was not needed
-        elif self._guard_lease_end:
+        if self._guard_lease_end and not self._readoption.is_pending:
             self._extend_guard_lease(self._guard_lease_end)
 
     def _extend_guard_lease(self, until: float) -> None:
@@ -130,7 +132,8 @@ class ServiceLease:
         grace = ledger.lease if self._may_wait_after_pause else 0.0
         self._context.machine.programs.allow_pause(grace, is_fenced=ledger.is_off_before_takeover)
         self._guard_lease_end = until
-        extra = 0.0 if self._takeover.may_be_replaced else UNLIMITED_LEASE
+        self.is_unlimited = not self._takeover.may_be_replaced
+        extra = UNLIMITED_LEASE if self.is_unlimited else 0.0
         self._context.machine.programs.lease(until + extra, outlives=self._takeover.services_survive_daemon)
 
     def _on_lease_over(self) -> None:

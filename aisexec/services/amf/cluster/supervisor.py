@@ -105,7 +105,8 @@ class Supervisor:
         if status.synchronised and status.is_guard_ready and is_steady and not status.in_maintenance:
             self.maintenance.confirm_lease()
         # The other nodes may rely on this node's lease again once its guard enforces one or runs nothing.
-        is_enforced = self.service_lease.lease.is_running or not self._local.is_busy
+        is_limited = self.service_lease.lease.is_running and not self.service_lease.is_unlimited
+        is_enforced = is_limited or not self._local.is_busy
         is_known = status.is_guard_ready and not self.readoption.is_pending
         has_lease = is_enforced and (is_known if status.table.cluster.units else self._local.is_known)
         is_wanted = status.in_maintenance or status.table.is_in_maintenance(status.nodeid)

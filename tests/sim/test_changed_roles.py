@@ -1,0 +1,173 @@
+"""A rollback, a migration, the end of `two_node` and a stalled disk never lead to two holders."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from aisexec.icmap import u8, u32
+from aisexec.services.amf.cluster.service_lease import ServiceLease
+from aisexec.services.ledger import term
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.sim.cluster.history import Violation
+from aisexec.sim.cluster.run import Simulation
+from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.amf import one_active
+from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
+
+ROLLED_BACK = f"""{THREE}heal 22
+{STARTED}1 use 1 10 amf
+4 leave 3
+6 amf.order 1 10 maintenance_on cluster
+8 leave 2
+9 leave 1
+10 start 2
+10 start 3
+"""
+
+RETURNED = """
+seed 1
+nodes 1 2
+quorum provider=1 device=1 qnetd=1
+heal 65
+0 token 1 10
+0 start 1
+0 start 2
+4 leave 1
+5 start 1
+9 leave 2
+11 leave 1
+12 start 1
+50 crash 1
+50.1 start 2
+"""
+
+MIGRATED = f"""{THREE}heal 55
+0 corosync 3
+0 token 1 10
+{STARTED}1.5 leave 2
+2 leave 1
+3 start 1
+40 crash 1
+40.1 start 2
+"""
+
+GROWN = f"""{THREE}heal 18
+0 start 1
+0 start 2
+6 reload 1
+6.2 crash 1
+8 start 3
+"""
+
+TOGGLED = f"""{THREE}heal 12
+{STARTED}1 use 2 11 amf
+1 use 3 12 amf
+4 amf.order 2 11 maintenance_on cluster
+5.9 stall 1 3
+6 amf.order 2 11 maintenance_off cluster
+7 amf.order 3 12 maintenance_on cluster
+"""
+
+
+def play(plan, prepare):
+    simulation = Simulation(parse(plan), trace=False)
+    nodes = tuple(simulation.network.nodes)
+    define(nodes, PROGRAM, 1, hosts=nodes)(simulation.network)
+    prepare(simulation.network)
+    history = simulation.run().history
+    simulation.network.end()
+    return history
+
+
+def runs_twice(plan, prepare):
+    try:
+        one_active.check(play(plan, prepare))
+    except Violation:
+        return True
+    return False
+
+
+def runs_corosync(*periods):
+    def prepare(network):
+        for nodeid, begin, end in periods:
+            node = network.nodes[nodeid]
+            node.is_corosync = begin == 0
+            network.at(begin, lambda node=node: setattr(node, "is_corosync", True))
+            network.at(end, lambda node=node: setattr(node, "is_corosync", False))
+
+    return prepare
+
+
+def test_disk_of_a_rolled_back_node_counts_as_lost(monkeypatch):
+    rollback = runs_corosync((2, 9.5, 1000))
+    assert not runs_twice(ROLLED_BACK, rollback)
+    monkeypatch.setattr(term, "_lost_ledgers", lambda hellos, ring: set())
+    assert runs_twice(ROLLED_BACK, rollback)
+
+
+def test_lease_of_a_rolled_back_node_stays_on_record(monkeypatch):
+    rollback = runs_corosync((1, 4.9, 11.9))
+    assert not runs_twice(RETURNED, rollback)
+    monkeypatch.setattr(term, "_records_without_ledger", lambda known, members, ring: {})
+    assert runs_twice(RETURNED, rollback)
+
+
+def test_node_that_comes_from_corosync_uses_a_short_lease_until_it_is_confirmed():
+    assert not runs_twice(MIGRATED, runs_corosync((1, 0, 2.9), (2, 0, 2.9)))
+
+
+def pair_that_grows(network):
+    """Start nodes 1 and 2 with `two_node`, and add node 3 to their files without removing that key."""
+    grown = {}
+    for nodeid, node in network.nodes.items():
+        keys = {**node.options.keys, "quorum.two_node": u8(1)}
+        grown[nodeid] = replace(node.options, quorum=replace(node.options.quorum, two_node=True), keys=keys)
+        keys = {key: value for key, value in keys.items() if not key.startswith("nodelist.node.2.")}
+        node.options = replace(
+            node.options,
+            addresses={one: node.options.addresses[one] for one in (1, 2)},
+            quorum=replace(grown[nodeid].quorum, expected_votes=2),
+            keys=keys | {"quorum.expected_votes": u32(2)},
+        )
+
+    def grow():
+        for nodeid, options in grown.items():
+            network.nodes[nodeid].options = options
+        network.nodes[3].disk.ring_seq = 8  # it has run corosync, so its disk is not new
+
+    network.at(5, grow)
+
+
+def test_guard_gets_a_lease_as_soon_as_two_node_ends(monkeypatch):
+    assert not runs_twice(GROWN, pair_that_grows)
+    never = property(lambda self: False, lambda self, value: None)
+    monkeypatch.setattr(ServiceLease, "is_unlimited", never, raising=False)
+    assert runs_twice(GROWN, pair_that_grows)
+
+
+def test_locks_are_announced_as_unleased_for_one_more_lease_after_two_node():
+    seen = []
+
+    def prepare(network):
+        pair_that_grows(network)
+        for time in (5.5, 7.0, 11.0):
+            network.at(time, lambda: seen.append(ledger_of(network, 2)._leases.records[1].unleased))
+
+    play(GROWN.replace("6.2 crash 1\n", ""), prepare)
+    assert seen == [Use.ALL, Use.LOCKS, Use.NONE]
+
+
+def ledger_of(network, nodeid):
+    return network.nodes[nodeid].executive.services[Ledger.id]
+
+
+def test_lease_is_lifted_only_when_no_pending_write_has_one():
+    seen = []
+
+    def prepare(network):
+        for time in (5.5, 7.5, 11.0):
+            network.at(time, lambda: seen.append(ledger_of(network, 1).is_unleased))
+
+    play(TOGGLED, prepare)
+    assert seen == [True, False, True]
