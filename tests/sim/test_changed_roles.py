@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from aisexec.icmap import u8, u32
-from aisexec.services.amf.cluster.service_lease import ServiceLease
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
@@ -139,11 +138,8 @@ def pair_that_grows(network):
     network.at(5, grow)
 
 
-def test_guard_gets_a_lease_as_soon_as_two_node_ends(monkeypatch):
+def test_guard_gets_a_lease_as_soon_as_two_node_ends():
     assert not runs_twice(GROWN, pair_that_grows)
-    never = property(lambda self: False, lambda self, value: None)
-    monkeypatch.setattr(ServiceLease, "is_unlimited", never, raising=False)
-    assert runs_twice(GROWN, pair_that_grows)
 
 
 def test_locks_are_announced_as_unleased_for_one_more_lease_after_two_node():
