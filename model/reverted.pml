@@ -5,7 +5,8 @@
  * There are three nodes, of which node 0 changes its lease. Every term is blind, and a write is one step.
  *
  * Invariant: a term without node 0 waits for the lease on which that node relies, or needs proof.
- * Assumptions: at most one node is reverted at a time, and all others have recorded that it had a ledger.
+ * Assumptions: a node is reverted only if it is the first and all nodes have seen it with a ledger, or while all
+ * nodes are members and the lease has not grown since any other node was reverted.
  *
  * Option: -DWITHOUT=RULE removes that rule.
  */
@@ -17,6 +18,7 @@
 
 #define KEEP     1 /* The lease of a reverted node stays on record. */
 #define REVERTED 2 /* A member that has had a ledger and sends no hello counts as a new disk. */
+#define MIGRATION 3 /* Disks that do not cover confirm no lease while a node runs corosync. */
 
 #define SHORT    1
 #define LONG     2
@@ -42,17 +44,23 @@ inline begin_term(ring) {
     if
     :: HAS(ring & ~reverted, 0) ->
         longest = wanted;
-        if :: ring & ~reverted & 6 -> relied = wanted :: else fi  /* two disks cover */
+        if :: (ring & ~reverted & 6) || (!RULE(MIGRATION) && ring == 7) -> relied = wanted :: else fi
     :: HAS(ring & reverted, 0) -> longest = (RULE(KEEP) -> longest : SHORT)
-    :: else ->
+    :: !(ring & ~reverted)
+    :: !HAS(ring, 0) && (ring & ~reverted) ->
         if :: RULE(REVERTED) && (known & reverted & ring) -> longest = UNLEASED :: else fi;
         assert(longest >= relied || HAS(reverted, 0))
     fi;
     EACH(a, ring & ~reverted) recorded[a] = longest; had_ledger[a] = (known | ring) & ~(ring & reverted) END
 }
 
+#define IS_CURRENT(i) (!HAS(reverted, i) || recorded[i] >= wanted)
+
 #define REVERT(i) \
-    :: d_step { !reverted && HAS(had_ledger[0] & had_ledger[1] & had_ledger[2], i) -> reverted = BIT(i) }
+    :: d_step { !reverted && HAS(had_ledger[0] & had_ledger[1] & had_ledger[2], i) -> reverted = BIT(i) } \
+    :: d_step { !HAS(reverted, i) && IS_CURRENT(0) && IS_CURRENT(1) && IS_CURRENT(2) -> \
+                begin_term(7); reverted = reverted | BIT(i) } \
+    :: d_step { reverted = reverted & ~BIT(i) }
 
 active proctype cluster() {
     do
@@ -62,6 +70,5 @@ active proctype cluster() {
     :: d_step { begin_term(7) }
     :: d_step { !HAS(reverted, 0) -> wanted = SHORT + LONG - wanted; relied = MIN(relied, wanted) }
     REVERT(0) REVERT(1) REVERT(2)
-    :: d_step { reverted = 0 }
     od
 }

@@ -7,7 +7,7 @@ from dataclasses import replace
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.messages import Record, Use
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -49,6 +49,20 @@ MIGRATED = f"""{THREE}heal 55
 3 start 1
 40 crash 1
 40.1 start 2
+"""
+
+MIGRATED_IN_MAINTENANCE = """
+seed 1
+nodes 1 2
+quorum provider=1 device=1 qnetd=1
+heal 25
+0 start 1
+0 start 2
+1 use 1 10 amf
+8 amf.order 1 10 maintenance_on cluster
+10 crash 1
+11 leave 2
+12 start 2
 """
 
 GROWN = f"""{THREE}heal 18
@@ -114,6 +128,17 @@ def test_lease_of_a_rolled_back_node_stays_on_record(monkeypatch):
 
 def test_node_that_comes_from_corosync_uses_a_short_lease_until_it_is_confirmed():
     assert not runs_twice(MIGRATED, runs_corosync((1, 0, 2.9), (2, 0, 2.9)))
+
+
+def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync(monkeypatch):
+    migration = runs_corosync((2, 0, 11.5))
+    assert not runs_twice(MIGRATED_IN_MAINTENANCE, migration)
+    monkeypatch.setattr(Ledger, "_will_know", lambda self, nodeid: nodeid not in self.members)
+    assert runs_twice(MIGRATED_IN_MAINTENANCE, migration)
+
+
+def test_joined_record_remembers_that_its_node_has_had_a_ledger():
+    assert Record(3200, level=0, is_reverted=True).join(Record(23000, level=1)).is_reverted
 
 
 def pair_that_grows(network):

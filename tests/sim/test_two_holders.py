@@ -416,5 +416,5 @@ def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
         return seen[0]
 
     assert lease_while_the_disk_is_full() == 3.2
-    monkeypatch.setattr(leases.Leases, "_usable_lease_ms", lambda own: (own.relied or Record(3200)).lease_ms)
+    monkeypatch.setattr(leases.Leases, "_usable_lease", lambda own: (own.relied or Record(3200))[:2])
     assert lease_while_the_disk_is_full() == 23

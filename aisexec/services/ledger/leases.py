@@ -137,8 +137,6 @@ class Leases:
         """The length of this node's lease."""
         self.unleased = Use.NONE
         """What this node keeps without a lease."""
-        self._is_upgraded = False
-        """True if this node has taken over the guard of release 1.3.4, whose leases must agree anyway."""
         self._given_up = Record()
         """A longer lease that this node's clients may still be using, until `_given_up_timer` fires."""
         self._given_up_timer: Alarm | None = None
@@ -161,8 +159,6 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
-        has_had_ledger = stored.records or stored.has_new_disk
-        self._is_upgraded = self._context.machine.has_earlier_guard and not has_had_ledger
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -249,7 +245,7 @@ class Leases:
     def _unconfirmed_lease_ms(self) -> int:
         """Rule UNCONFIRMED: return a lease for which others wait, whatever their record of this node says."""
         shortest = min(one.lease_ms for one in (self.wanted, *self.records.values()) if one.lease_ms)
-        return shortest if self._is_upgraded else min(shortest, UNCONFIRMED_MAX_MS)
+        return min(shortest, UNCONFIRMED_MAX_MS)
 
     def _extend_lease(self) -> None:
         """Rely on this node's latest announcement once it is confirmed."""

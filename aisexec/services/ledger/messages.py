@@ -119,7 +119,7 @@ class Record(NamedTuple):
         stop_digest = self.stop_digest if self.stop_digest == other.stop_digest else 0
         digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else UNKNOWN_TIE
         joined = Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
-        return joined._replace(is_reverted=self.is_reverted and other.is_reverted)
+        return joined._replace(is_reverted=self.is_reverted or other.is_reverted)
 
 
 class Absence(NamedTuple):

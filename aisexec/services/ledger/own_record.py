@@ -54,10 +54,18 @@ class OwnRecord(Control):
     def _are_enough_disks(self, disks: Set[int]) -> bool:
         """Rule COVER: return True if no partition can have quorum without one of these members."""
         context, term = self.context, self.memory.term
-        if term is not None and not term.absences and self.members <= disks:
+        if term is not None and not term.absences and all(map(self._will_know, term.members - disks)):
             return True
         known = [voters(context), *(() if term is None else [term.voters])]
         return cautious_voters(most_cautious(known), self._leases.records).covers(disks)
+
+    def _will_know(self, nodeid: int) -> bool:
+        """Return True for a member that runs 1.3.4, which has the same lease and stores maintenance itself.
+
+        Rule MIGRATION: a node that comes from corosync, or returns to an old ledger file, knows neither.
+        """
+        record = self._leases.records.get(nodeid)
+        return nodeid not in self.members and record is not None and not (record.level or record.is_reverted)
 
     @property
     def wants_unleased(self) -> bool:

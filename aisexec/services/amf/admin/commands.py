@@ -164,12 +164,12 @@ class Commands:
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
         needs_lease = self._ledger.may_be_replaced(Use.SERVICES)
         if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.can_lift_leases:
-            absent = sorted(self._context.options.addresses.keys() - set(self._context.members))
+            absent = sorted(self._context.options.addresses.keys() - self._ledger.members)
             names = ", ".join(map(self._ledger.name_of, absent)) or "the absent nodes"
             text = (
                 f"{names} could get quorum without knowing of the maintenance, and start the services again"
             )
-            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes have joined")
+            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes have joined or are upgraded")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK:
