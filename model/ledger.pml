@@ -46,6 +46,7 @@
 #define TURNS     13 /* With a device, a term that is not covered is blind. */
 #define OVERLAP   14 /* A blind term also waits until the other side has stopped counting the device's vote. */
 #define LEAVE     15 /* A node that has announced its leave no longer resumes durable state by itself. */
+#define BREAK     16 /* If the device's vote returns after a break, a term whose members do not cover ends. */
 
 #define BIT(i)      (1 << (i))
 #define HAS(set, i) (((set) >> (i)) & 1)
@@ -578,6 +579,8 @@ inline forget_all() {
     :: d_step { MAY_FAIL && (new_disk & ~BIT(i)) == 0 -> FAIL; lose_disk(i) } \
     :: d_step { MAY_FAIL && HAS(in_term, i) -> FAIL; leave(i) } \
     :: d_step { HAS(running & ~paused, i) -> store(i) } \
+    :: d_step { !RULE(BREAK) && HAS(lingering | overdue, i) && HAS(in_term, i) -> \
+                overdue = overdue & ~ring[i]; lingering = in_term & ~ring[i] & ~overdue } \
     :: d_step { witnesses[i] & DEVICE_VOTE -> witnesses[i] = witnesses[i] & ~DEVICE_VOTE } \
     PAUSE(i) SELF_FENCE(i) SERVICE(i)
 

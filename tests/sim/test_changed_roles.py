@@ -1,8 +1,9 @@
-"""A rollback, a migration, the end of `two_node` and a stalled disk never lead to two holders."""
+"""Rollbacks, migrations, the end of `two_node`, stalled disks and moving votes never lead to two holders."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
@@ -11,6 +12,7 @@ from aisexec.services.ledger.messages import Record, Use
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
+from aisexec.sim.programs.device import QuorumDevice
 from aisexec.sim.services.amf import one_active
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
@@ -63,6 +65,17 @@ heal 25
 10 crash 1
 11 leave 2
 12 start 2
+"""
+
+SPLIT_WITH_DEVICE = """
+seed 1
+nodes 1 2
+timeouts token=1.0 consensus=1.2
+quorum provider=1 device=1 qnetd=1
+heal 46
+0 start 1
+0 start 2
+10 partition 1/2 36
 """
 
 GROWN = f"""{THREE}heal 18
@@ -139,6 +152,37 @@ def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync(monkeypat
 
 def test_joined_record_remembers_that_its_node_has_had_a_ledger():
     assert Record(3200, level=0, is_reverted=True).join(Record(23000, level=1)).is_reverted
+
+
+def devices(timeouts, *outages):
+    """Set each node's `quorum.device.timeout`, and kill its corosync-qdevice for some periods."""
+
+    def prepare(network):
+        for node, timeout in zip(network.nodes.values(), timeouts, strict=True):
+            options = node.options
+            quorum = replace(options.quorum, device=replace(options.quorum.device, timeout=timeout))
+            keys = {**options.keys, "quorum.device.timeout": u32(timeout)}
+            node.options = replace(options, keys=keys, quorum=quorum)
+        for nodeid, begin, end in outages:
+            clients = network.nodes[nodeid].clients
+            network.at(begin, partial(clients.exit, 1))
+            network.at(begin, partial(network.arbiter.disconnect, nodeid, begin))
+            network.at(end, partial(clients.use, 1, QuorumDevice.service))
+
+    return prepare
+
+
+def test_term_ends_when_the_vote_returns_after_a_break(monkeypatch):
+    outages = devices((10_000, 10_000), (1, 20, 28), (2, 27.5, 45))
+    assert not runs_twice(SPLIT_WITH_DEVICE, outages)
+    monkeypatch.setattr(
+        Ledger, "on_device_voted", lambda self, votes: self.memory.on_device_voted(votes, self.context.now)
+    )
+    assert runs_twice(SPLIT_WITH_DEVICE, outages)
+
+
+def test_blind_term_waits_for_the_device_timeout_of_the_absent_node():
+    assert not runs_twice(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45)))
 
 
 def pair_that_grows(network):

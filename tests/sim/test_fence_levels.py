@@ -34,6 +34,14 @@ def ledger(cluster, name):
     return cluster.node(name).executive.services[Ledger.id]
 
 
+def test_level_that_only_pings_does_not_count_as_a_fence():
+    cluster = three(device_keys({"ping": "fence_heuristics_ping ping_targets=gateway"}, "ping"))
+    cluster.partition([1], [2, 3])
+    cluster.pass_time(15)
+    assert cluster.running("web") == []
+    assert "fences nothing" in cluster.why("web", at="beta")[-1]
+
+
 def test_both_power_supplies_are_off_before_one_is_on_again():
     cluster = three(levels("pdu_a + pdu_b"))
     cluster.fence_devices.unreachable = {"b"}

@@ -31,7 +31,7 @@ from aisexec.services.ledger.messages import (
     TermId,
     Use,
 )
-from aisexec.services.ledger.own_record import OwnRecord
+from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
 from aisexec.services.ledger.power_status import PowerStatus
 from aisexec.services.ledger.state import TAKEOVER_KEYS, Phase
 from aisexec.services.ledger.succession import is_successor, may_have_rival
@@ -54,7 +54,7 @@ from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 _SETTINGS: Final = (
     TWO_NODE_KEY, "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(),
-    "amf.fence", "amf.fence_required", MASTER_WINS_KEY,
+    "amf.fence", "amf.fence_required", MASTER_WINS_KEY, DEVICE_TIMEOUT_KEY,
 )  # fmt: skip
 """The cmap keys on which this node's record depends."""
 
@@ -142,7 +142,13 @@ class Ledger(OwnRecord):
     def on_device_voted(self, votes: bool) -> None:
         if self._failed_stops and votes != self.memory.has_device_vote:
             self.context.call_later(0.0, self.update)  # the vote decides whether a member is fenced
+        has_returned = votes and not self.memory.has_device_vote
         self.memory.on_device_voted(votes, self.context.now)
+        if has_returned and self._proposed is not None and not voters(self.context).covers(self._members):
+            # Rule BREAK: the absent nodes may have had the vote meanwhile, and may still be counting it.
+            self.memory.on_quorum_lost()
+            self._end_term()
+            self._coordinate(is_first=False)
 
     def on_quorum_changed(self) -> None:
         if not self.context.quorate:
@@ -165,8 +171,11 @@ class Ledger(OwnRecord):
             self._proposed = begin.term
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
-            self._proposed = None
-            self._send(EndTerm(TermId(self._ring_seq, 0)))
+            self._end_term()
+
+    def _end_term(self) -> None:
+        self._proposed = None
+        self._send(EndTerm(TermId(self._ring_seq, 0)))
 
     def messages(self) -> Mapping[int, Message]:
         table = {
@@ -240,7 +249,7 @@ class Ledger(OwnRecord):
             context.log(LOG_NOTICE, f"{text}: waiting for {', and for '.join(waits)}")
 
     def _ring(self) -> Ring:
-        wanted, options = self._leases.wanted, self.context.options.quorum
+        wanted = self._leases.wanted
         # The votes may have changed since the hellos, by a reload or by a node that has joined.
         voter_set = most_cautious([self._exchanged_voters(), voters(self.context)])
         return Ring(
@@ -248,7 +257,7 @@ class Ledger(OwnRecord):
             self._aisexec_members - self.members,
             voter_set,
             Record(wanted.lease_ms, self._two_node_uses, wanted.needed),
-            0 if options.device is None else options.device.timeout,
+            wanted.device_ms,
             may_have_rival(self._hellos, self._members, voter_set, self._tie.choose),
         )
 

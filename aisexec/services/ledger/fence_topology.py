@@ -70,8 +70,13 @@ class Device(NamedTuple):
     def cuts_power(self) -> bool:
         """False if the node keeps running when this device has fenced it."""
         agent = self.program.rpartition("/")[2]
-        harmless = fence_agents.UNFENCING | fence_agents.FABRIC | fence_agents.HEURISTICS
-        return not self.unfences and agent not in harmless
+        is_storage = self.unfences or agent in fence_agents.UNFENCING | fence_agents.FABRIC
+        return not (is_storage or self.is_heuristic)
+
+    @property
+    def is_heuristic(self) -> bool:
+        """True if the device does nothing to the node, and only decides whether its level goes on."""
+        return self.program.rpartition("/")[2] in fence_agents.HEURISTICS
 
     @property
     def label(self) -> str:

@@ -212,7 +212,9 @@ class Fence:
         except ValueError as error:
             return f"the fence settings are invalid: {error}"
         for number, level in enumerate(levels, start=1):
-            if self._must_power_off and not _cuts_power(level):
+            if all(device.is_heuristic for device in level):
+                problem = f"{level[0].label} fences nothing; join it to a device with + in fence_levels"
+            elif self._must_power_off and not _cuts_power(level):
                 problem = "it only cuts off storage, which leaves a member in the cluster"
             elif not (problem := (yield from self._try_level(level))):
                 self._is_powered_off = _cuts_power(level)

@@ -170,7 +170,7 @@ class Leases:
         is_lower |= before.policy not in wanted.policy
         is_lower |= wanted.stop_ms < before.stop_ms or wanted.reset_ms < before.reset_ms
         is_lower |= wanted.stop_digest != before.stop_digest or wanted.tie_digest != before.tie_digest
-        is_lower |= wanted.needed > before.needed > 0
+        is_lower |= wanted.needed > before.needed > 0 or wanted.device_ms < before.device_ms
         self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
         longest_used = (self.relied or before).lease_ms  # an unconfirmed lease is at most the wanted one
         # Lock clients learn of a lease only when they next ask. AMF reports when its guard has one.

@@ -81,6 +81,8 @@ class Record(NamedTuple):
     """Identifies the stop times of its single services. Zero means that only `stop_ms` is certain."""
     tie_digest: int = 0
     """Identifies what decides an even split for it: a tie breaker or a quorum device. Zero means nothing."""
+    device_ms: int = 0
+    """How long it may count the quorum device's vote after the device has given it to others."""
     is_reverted: bool = False
     """True if it has had a ledger, and has since been a member that ran corosync or release 1.3.4."""
 
@@ -119,7 +121,8 @@ class Record(NamedTuple):
         stop_digest = self.stop_digest if self.stop_digest == other.stop_digest else 0
         digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else UNKNOWN_TIE
         joined = Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
-        return joined._replace(is_reverted=self.is_reverted or other.is_reverted)
+        is_reverted = self.is_reverted or other.is_reverted
+        return joined._replace(device_ms=max(self.device_ms, other.device_ms), is_reverted=is_reverted)
 
 
 class Absence(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Set
 from math import ceil
+from typing import Final
 
 from aisexec.services.lease import configured_lease
 from aisexec.services.ledger import codec
@@ -19,6 +20,8 @@ from aisexec.services.ledger.term import (
 )
 from aisexec.services.ledger.voters import most_cautious, voters
 
+DEVICE_TIMEOUT_KEY: Final = "quorum.device.timeout"
+
 
 class OwnRecord(Control):
     """The layer of `Ledger` that knows what this node wants to rely on, and may."""
@@ -29,8 +32,13 @@ class OwnRecord(Control):
         lease_ms = ceil(1000 * configured_lease(self.context))
         needed = voters(self.context).needed
         record = Record(lease_ms, unleased, needed, LEVEL, policy=self._configured_policy())
-        record = record._replace(tie_digest=self._tie.digest)
+        record = record._replace(tie_digest=self._tie.digest, device_ms=self._device_timeout_ms())
         return record._replace(stop_ms=self._stop_ms, reset_ms=self._reset_ms, stop_digest=self._stop_digest)
+
+    def _device_timeout_ms(self) -> int:
+        """Return the quorum device's timeout. Votequorum follows cmap, which may differ from the file."""
+        device = self.context.options.quorum.device
+        return 0 if device is None else max(device.timeout, self.context.map.number(DEVICE_TIMEOUT_KEY, 0))
 
     def _configured_policy(self) -> Policy:
         config, takeovers = self.fencing.config, ~self._two_node_uses if self.is_two_node else Use.NONE

@@ -12,6 +12,7 @@ from enum import IntEnum
 from functools import reduce
 
 from aisexec.services.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
+from aisexec.services.ledger.codec import MILLISECONDS_MAX
 from aisexec.services.ledger.messages import (
     LEVEL,
     NO_TERM,
@@ -126,7 +127,8 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
     least_wait = 0 if knowledge else wait_ms(Record(_unconfirmed_ms(hellos, records, voters)), ring.default)
     # Rule OVERLAP: the absent nodes may still count the device's vote, and so renew their leases.
     may_overlap = voters.device and not voters.covers(ring.members)
-    overlap = round(with_drift(ring.device_timeout_ms)) if may_overlap else 0
+    device_ms = max([ring.device_timeout_ms, *(one.device_ms for one in everything.values())])
+    overlap = round(with_drift(min(device_ms, MILLISECONDS_MAX // 2))) if may_overlap else 0
     absences = {}
     for nodeid in absent:
         # Rule PROOF: what is known about an absent node survives only into an informed term.

@@ -169,7 +169,7 @@ class Commands:
             text = (
                 f"{names} could get quorum without knowing of the maintenance, and start the services again"
             )
-            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes have joined or are upgraded")
+            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes run this release")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK:
