@@ -8,7 +8,8 @@ from functools import partial
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Record, Use
+from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -78,6 +79,16 @@ heal 46
 10 partition 1/2 36
 """
 
+HALF_MIGRATED = f"""{THREE}heal 25
+{STARTED}1 use 1 10 amf
+5 amf.order 1 10 maintenance_on cluster
+7 leave 2
+8 start 2
+11 crash 1
+12 leave 3
+13 start 3
+"""
+
 GROWN = f"""{THREE}heal 18
 0 start 1
 0 start 2
@@ -135,7 +146,7 @@ def test_disk_of_a_rolled_back_node_counts_as_lost(monkeypatch):
 def test_lease_of_a_rolled_back_node_stays_on_record(monkeypatch):
     rollback = runs_corosync((1, 4.9, 11.9))
     assert not runs_twice(RETURNED, rollback)
-    monkeypatch.setattr(term, "_records_without_ledger", lambda known, members, ring: {})
+    monkeypatch.setattr(term, "_kept_records", lambda known, nodes, ring: {})
     assert runs_twice(RETURNED, rollback)
 
 
@@ -148,6 +159,20 @@ def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync(monkeypat
     assert not runs_twice(MIGRATED_IN_MAINTENANCE, migration)
     monkeypatch.setattr(Ledger, "_will_know", lambda self, nodeid: nodeid not in self.members)
     assert runs_twice(MIGRATED_IN_MAINTENANCE, migration)
+
+
+def test_node_without_history_doubts_absent_nodes_beside_a_corosync_member():
+    assert not runs_twice(HALF_MIGRATED, runs_corosync((3, 0, 12.9), (2, 7.9, 1000)))
+
+
+def test_lease_of_a_removed_node_stays_on_record():
+    records = {1: Record(3200, level=1), 2: Record(3200, level=1), 3: Record(23_000, needed=1, level=1)}
+    voters = VoterSet(((1, 1), (2, 1)), 2, 2)
+    hellos = dict.fromkeys((1, 2), Hello(4, NO_TERM, frozenset(), False, records, {}))
+    ring = term.Ring(frozenset({1, 2}), frozenset(), voters, Record(3200))
+    begun = term.begin_term(BeginTerm(TermId(4, 1), False, False), hellos, ring)
+    assert begun.records[3] == Record(23_000, level=1, is_reverted=True)
+    assert not begun.absences
 
 
 def test_joined_record_remembers_that_its_node_has_had_a_ledger():

@@ -302,8 +302,7 @@ def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatc
         network.at(12.0, kill_device)
 
     assert not has_two_holders(LINGERING_VOTE, prepare)
-    ring = engine.Ledger._ring
-    monkeypatch.setattr(engine.Ledger, "_ring", lambda *args: replace(ring(*args), device_timeout_ms=0))
+    monkeypatch.setattr(engine.Ledger, "_device_timeout_ms", lambda self: 0)
     assert has_two_holders(LINGERING_VOTE, prepare)
 
 

@@ -46,7 +46,8 @@ class Control(Explanations):
         cleared = [self.memory.cleared[nodeid] for nodeid in term.absences] if term else []
         if self.claim(Use.LOCKS) is self.claim(Use.SERVICES) is Claim.EVERYTHING:
             self.memory.has_complete_tables = True
-        if term is not None and all(Use.LOCKS in one for one in cleared):  # the absent nodes remember no term
+        # A leaving node gives up its locks last, and takes nothing more. So no absent node will act.
+        if term is not None and all(Use.LOCKS in one for one in cleared):
             self.memory.last_ring = LastRing(self._ring_seq, self._members)
         passed = sum(time <= self.context.now for time in self._release_times())
         failing = sorted(self._failed_stops)

@@ -257,7 +257,6 @@ class Ledger(OwnRecord):
             self._aisexec_members - self.members,
             voter_set,
             Record(wanted.lease_ms, self._two_node_uses, wanted.needed),
-            wanted.device_ms,
             may_have_rival(self._hellos, self._members, voter_set, self._tie.choose),
         )
 

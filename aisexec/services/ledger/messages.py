@@ -84,7 +84,7 @@ class Record(NamedTuple):
     device_ms: int = 0
     """How long it may count the quorum device's vote after the device has given it to others."""
     is_reverted: bool = False
-    """True if it has had a ledger, and has since been a member that ran corosync or release 1.3.4."""
+    """True if it has had a ledger, and has since been removed, or rolled back to corosync or 1.3.4."""
 
     @property
     def has_ledger(self) -> bool:

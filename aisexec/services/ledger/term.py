@@ -10,6 +10,7 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import reduce
+from typing import Final
 
 from aisexec.services.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
 from aisexec.services.ledger.codec import MILLISECONDS_MAX
@@ -25,6 +26,9 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.voters import VoterSet
+
+REMOVED_MAX: Final = 256
+"""The most nodes outside the nodelist whose leases stay on record."""
 
 
 class Knowledge(IntEnum):
@@ -49,8 +53,6 @@ class Ring:
     voters: VoterSet
     default: Record
     """The record that is assumed for a node that has not announced one."""
-    device_timeout_ms: int = 0
-    """How long a node may count the quorum device's vote after the device has given it to others."""
     is_rivalled: bool = False
     """True if absent nodes may have quorum, too, and may be acting on it (rule SUCCESSION)."""
 
@@ -119,7 +121,9 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
         records[nodeid] = _after_disk_loss(everything.get(nodeid, ring.default), hellos, ring, voters)
     for nodeid in absent - {UNLISTED} if ring.is_rivalled else ():
         records[nodeid] = records.get(nodeid, ring.default).without_lease()
-    records.update(_records_without_ledger(everything, ring.members - hellos.keys(), ring))
+    records.update(dict.fromkeys(ring.without_ledger, ring.default))
+    removed = sorted(everything.keys() - ring.members - absent)[-REMOVED_MAX:]
+    records.update(_kept_records(everything, {*removed, *(ring.members - hellos.keys())}, ring))
     records.update({nodeid: hello.records.get(nodeid, Record()) for nodeid, hello in hellos.items()})
 
     # A member that comes from another term brings tables of its own, and the services may prefer those.
@@ -127,7 +131,7 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
     least_wait = 0 if knowledge else wait_ms(Record(_unconfirmed_ms(hellos, records, voters)), ring.default)
     # Rule OVERLAP: the absent nodes may still count the device's vote, and so renew their leases.
     may_overlap = voters.device and not voters.covers(ring.members)
-    device_ms = max([ring.device_timeout_ms, *(one.device_ms for one in everything.values())])
+    device_ms = max((one.device_ms for one in everything.values()), default=0)
     overlap = round(with_drift(min(device_ms, MILLISECONDS_MAX // 2))) if may_overlap else 0
     absences = {}
     for nodeid in absent:
@@ -171,16 +175,17 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
     )
 
 
-def _records_without_ledger(known: Mapping[int, Record], members: Set[int], ring: Ring) -> dict[int, Record]:
-    """Return the records of the members that run release 1.3.4, and of reverted ones that run corosync.
+def _kept_records(known: Mapping[int, Record], nodes: Set[int], ring: Ring) -> dict[int, Record]:
+    """Rule KEEP: return the leases of those of these nodes that have had a ledger, and now announce nothing.
 
-    Rule KEEP: a reverted node relies on its old ledger file when it returns, so its lease stays on record.
+    Such a node has been rolled back or removed. It relies on its old ledger file when it returns.
     """
-    records = dict.fromkeys(ring.without_ledger, ring.default)
-    for nodeid in members & known.keys():
+    records = {}
+    for nodeid in nodes & known.keys():
         old = known[nodeid]
         if old.level or old.is_reverted:
-            new = records.get(nodeid, Record(level=LEVEL))  # corosync does not lower the cluster's level
+            # Only a member that runs 1.3.4 lowers the cluster's protocol level.
+            new = ring.default if nodeid in ring.without_ledger else Record(level=LEVEL)
             lease_ms, unleased = max(old.lease_ms, ring.default.lease_ms), old.unleased | new.unleased
             records[nodeid] = new._replace(
                 lease_ms=lease_ms, unleased=unleased, lost_with=old.lost_with, is_reverted=True
@@ -189,15 +194,14 @@ def _records_without_ledger(known: Mapping[int, Record], members: Set[int], ring
 
 
 def _lost_ledgers(hellos: Mapping[int, Hello], ring: Ring) -> set[int]:
-    """Return the members with a new disk, and those whose disk is not read any more (rule REVERTED)."""
+    """Return the members with a new disk, and those whose disk may be unread (rule REVERTED)."""
     silent = ring.members - hellos.keys()
-    reverted = {
-        nodeid
-        for hello in hellos.values()
-        for nodeid in silent & hello.records.keys()
-        if hello.records[nodeid].has_ledger
-    }
-    return reverted | {nodeid for nodeid, hello in hellos.items() if hello.has_new_disk}
+    lost = {nodeid for nodeid, hello in hellos.items() if hello.has_new_disk}
+    for hello in hellos.values():
+        lost |= {nodeid for nodeid in silent & hello.records.keys() if hello.records[nodeid].has_ledger}
+    if not any(hello.records.keys() - {nodeid} for nodeid, hello in hellos.items()):
+        lost |= silent - ring.without_ledger  # no member can tell whether these have always run corosync
+    return lost
 
 
 def suspected_by_witnesses(hellos: Mapping[int, Hello], term: TermId, *, by_epochs: bool) -> set[int]:
