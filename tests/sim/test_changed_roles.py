@@ -8,6 +8,7 @@ from functools import partial
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster.history import Violation
@@ -88,6 +89,14 @@ HALF_MIGRATED = f"""{THREE}heal 25
 12 leave 3
 13 start 3
 """
+
+THREE_WITH_DEVICE = f"""
+seed 1
+nodes 1 2 3
+timeouts token=1.0 consensus=1.2
+quorum provider=1 device=1 qnetd=1
+heal 46
+{STARTED}"""
 
 GROWN = f"""{THREE}heal 18
 0 start 1
@@ -210,13 +219,57 @@ def test_blind_term_waits_for_the_device_timeout_of_the_absent_node():
     assert not runs_twice(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45)))
 
 
+def test_break_in_the_votes_counts_on_a_member_that_becomes_the_coordinator():
+    def prepare(network):
+        define((1, 2, 3), PROGRAM, 1, hosts=(2, 3))(network)
+        devices([10_000] * 3, (1, 20, 1000), (2, 20, 28), (3, 27.5, 45))(network)
+        for node in network.nodes.values():
+            quorum = node.options.quorum
+            quorum = replace(quorum, expected_votes=5, device=replace(quorum.device, votes=2))
+            keys = {**node.options.keys, "quorum.expected_votes": u32(5), "quorum.device.votes": u32(2)}
+            node.options = replace(node.options, quorum=quorum, keys=keys)
+
+    assert not runs_twice(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n28.6 leave 1\n", prepare)
+
+
+def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypatch):
+    def prepare(network):
+        define((1, 2, 3), PROGRAM, 1, hosts=(1, 2))(network)
+        devices([5000] * 3)(network)
+        for node in network.nodes.values():
+            options = node.options
+            pair = replace(
+                options,
+                addresses={one: options.addresses[one] for one in (1, 2)},
+                quorum=replace(options.quorum, expected_votes=2),
+                keys=without(options.keys, "nodelist.node.2.") | {"quorum.expected_votes": u32(3)},
+            )
+            node.options = replace(
+                options,
+                quorum=replace(options.quorum, device=None, expected_votes=3),
+                keys=without(options.keys, "quorum.device") | {"quorum.expected_votes": u32(3)},
+            )
+            network.at(8, partial(setattr, node, "options", pair))
+        network.at(10, partial(network.nodes[1].clients.use, 1, QuorumDevice.service))
+
+    steps = "1 use 1 10 amf\n4 leave 2\n6 amf.order 1 10 maintenance_on cluster\n9 reload 1\n"
+    plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
+    assert not runs_twice(plan, prepare)
+    monkeypatch.setattr(Leases, "withdraw", lambda self: None)
+    assert runs_twice(plan, prepare)
+
+
+def without(keys, prefix):
+    return {key: value for key, value in keys.items() if not key.startswith(prefix)}
+
+
 def pair_that_grows(network):
     """Start nodes 1 and 2 with `two_node`, and add node 3 to their files without removing that key."""
     grown = {}
     for nodeid, node in network.nodes.items():
         keys = {**node.options.keys, "quorum.two_node": u8(1)}
         grown[nodeid] = replace(node.options, quorum=replace(node.options.quorum, two_node=True), keys=keys)
-        keys = {key: value for key, value in keys.items() if not key.startswith("nodelist.node.2.")}
+        keys = without(keys, "nodelist.node.2.")
         node.options = replace(
             node.options,
             addresses={one: node.options.addresses[one] for one in (1, 2)},

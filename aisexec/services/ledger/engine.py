@@ -112,6 +112,7 @@ class Ledger(OwnRecord):
 
     def start(self) -> None:
         stored = self._leases.load()
+        self._voters = voters(self.context)
         self._wants_unleased = Use.SERVICES in stored.unleased or self.is_only_node
         self._stop_ms, self._stop_digest = stored.stop_ms, stored.stop_digest
         self._leases.want(self._wanted_record())
@@ -144,9 +145,10 @@ class Ledger(OwnRecord):
             self.context.call_later(0.0, self.update)  # the vote decides whether a member is fenced
         has_returned = votes and not self.memory.has_device_vote
         self.memory.on_device_voted(votes, self.context.now)
-        if has_returned and self._proposed is not None and not voters(self.context).covers(self._members):
+        if has_returned and self.memory.is_ring_intact and not self._covers(self._members):
             # Rule BREAK: the absent nodes may have had the vote meanwhile, and may still be counting it.
             self.memory.on_quorum_lost()
+        if has_returned and self._proposed is not None and not self._covers(self._members):
             self._end_term()
             self._coordinate(is_first=False)
 
@@ -166,7 +168,8 @@ class Ledger(OwnRecord):
             return
         may_act = context.quorate and not self._is_tie_disputed
         if may_act and self._proposed is None:
-            lease = inf if self.is_two_node else self.lease
+            # The others do not wait for the lease of a node that has announced its leave.
+            lease = 0.0 if self._is_leaving else inf if self.is_two_node else self.lease
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, lease)
             self._proposed = begin.term
             self._send(begin)

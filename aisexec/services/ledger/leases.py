@@ -181,6 +181,11 @@ class Leases:
             self.relied = _at_most(self.relied, wanted)
         self._update()
 
+    def withdraw(self) -> None:
+        """Rely on no record until one is confirmed again."""
+        self._remember_longer_lease(Record(self.lease_ms))
+        self.relied = None
+
     def _remember_longer_lease(self, given_up: Record) -> None:
         if self._given_up_timer is not None:
             self._given_up_timer.cancel()

@@ -38,7 +38,10 @@ class OwnRecord(Control):
     def _device_timeout_ms(self) -> int:
         """Return the quorum device's timeout. Votequorum follows cmap, which may differ from the file."""
         device = self.context.options.quorum.device
-        return 0 if device is None else max(device.timeout, self.context.map.number(DEVICE_TIMEOUT_KEY, 0))
+        if device is not None:
+            in_cmap = self.context.map.number(DEVICE_TIMEOUT_KEY, 0)
+            self._device_ms = max(self._device_ms, device.timeout, in_cmap)
+        return self._device_ms
 
     def _configured_policy(self) -> Policy:
         config, takeovers = self.fencing.config, ~self._two_node_uses if self.is_two_node else Use.NONE
@@ -57,15 +60,23 @@ class OwnRecord(Control):
         # If `two_node` has ended, the guard has no lease until AMF says so with `want_unleased`.
         self._wants_unleased |= Use.SERVICES in self._leases.wanted.unleased & ~self._two_node_uses
         self._configure_unfencing()
+        old, self._voters = self._voters, voters(self.context)
+        absent, disks = (old.nodes & self._voters.nodes) - self._members, self.members & self._voters.nodes
+        if old != self._voters and absent and not self._voters.covers(disks):
+            self._leases.withdraw()  # rule COVER: with the new votes, a node without the record has quorum
         self._leases.want(self._wanted_record())
 
     def _are_enough_disks(self, disks: Set[int]) -> bool:
         """Rule COVER: return True if no partition can have quorum without one of these members."""
-        context, term = self.context, self.memory.term
+        term = self.memory.term
         if term is not None and not term.absences and all(map(self._will_know, term.members - disks)):
             return True
-        known = [voters(context), *(() if term is None else [term.voters])]
-        return cautious_voters(most_cautious(known), self._leases.records).covers(disks)
+        return self._covers(disks)
+
+    def _covers(self, nodes: Set[int]) -> bool:
+        term = self.memory.term
+        known = [voters(self.context), *(() if term is None else [term.voters])]
+        return cautious_voters(most_cautious(known), self._leases.records).covers(nodes)
 
     def _will_know(self, nodeid: int) -> bool:
         """Return True for a member that runs 1.3.4, which has the same lease and stores maintenance itself.

@@ -87,8 +87,10 @@ def test_wait_on_a_fast_clock_outlasts_the_lease_on_a_slow_one(lease):
 
 def test_only_a_blind_term_waits_for_the_timeout_of_the_device():
     hellos = {1: hello(absence=Absence(4200))}
-    assert term(hellos, DEVICE, device_timeout_ms=10000).absences[3].wait_ms == 15432
-    assert term(hellos, DEVICE, device_timeout_ms=10000, device=True).absences[3].wait_ms == 4332
+    slow = {3: SHORT._replace(device_ms=10000)}
+    hellos = {nodeid: one._replace(records={**one.records, **slow}) for nodeid, one in hellos.items()}
+    assert term(hellos, DEVICE).absences[3].wait_ms == 15432
+    assert term(hellos, DEVICE, device=True).absences[3].wait_ms == 4332
 
 
 @pytest.mark.parametrize(
