@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+import pytest
+
 from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
@@ -14,8 +16,10 @@ from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
-from aisexec.sim.programs.device import QuorumDevice
+from aisexec.sim.programs.device import NAME, QuorumDevice
+from aisexec.sim.programs.program import Pending, pack
 from aisexec.sim.services.amf import one_active
+from aisexec_ipc.layouts import votequorum
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
 ROLLED_BACK = f"""{THREE}heal 22
@@ -219,7 +223,14 @@ def test_blind_term_waits_for_the_device_timeout_of_the_absent_node():
     assert not runs_twice(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45)))
 
 
-def test_break_in_the_votes_counts_on_a_member_that_becomes_the_coordinator():
+def set_master_wins(device):
+    layout = votequorum.QDEVICE_MASTER_WINS_REQUEST
+    request = pack(layout, votequorum.VotequorumRequest.QDEVICE_MASTER_WINS, layout.size, NAME, 1)
+    device.want(Pending("master", request))
+
+
+@pytest.mark.parametrize(("master_wins", "steps"), [(False, "28.6 leave 1\n"), (True, "")])
+def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monkeypatch, master_wins, steps):
     def prepare(network):
         define((1, 2, 3), PROGRAM, 1, hosts=(2, 3))(network)
         devices([10_000] * 3, (1, 20, 1000), (2, 20, 28), (3, 27.5, 45))(network)
@@ -229,7 +240,12 @@ def test_break_in_the_votes_counts_on_a_member_that_becomes_the_coordinator():
             keys = {**node.options.keys, "quorum.expected_votes": u32(5), "quorum.device.votes": u32(2)}
             node.options = replace(node.options, quorum=quorum, keys=keys)
 
-    assert not runs_twice(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n28.6 leave 1\n", prepare)
+    if master_wins:
+        create = QuorumDevice.__init__
+        monkeypatch.setattr(
+            QuorumDevice, "__init__", lambda one, *args: create(one, *args) or set_master_wins(one)
+        )
+    assert not runs_twice(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n" + steps, prepare)
 
 
 def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypatch):
@@ -255,7 +271,7 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     steps = "1 use 1 10 amf\n4 leave 2\n6 amf.order 1 10 maintenance_on cluster\n9 reload 1\n"
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(Leases, "withdraw", lambda self: None)
+    monkeypatch.setattr(Leases, "_check_voters", lambda self: None)
     assert runs_twice(plan, prepare)
 
 

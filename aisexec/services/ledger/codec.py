@@ -26,6 +26,7 @@ from aisexec.services.ledger.messages import (
     TermId,
     TermMessage,
     Use,
+    VoteReturned,
 )
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
@@ -49,6 +50,7 @@ class Function(IntEnum):
     ANNOUNCE_LEASE = 4
     STORED = 5
     FAILED_STOP = 6
+    VOTE_RETURNED = 7
 
 
 _HELLO: Final = struct.Struct("<4Q2H8I")
@@ -163,6 +165,8 @@ def encode(message: TermMessage) -> bytes:
             function, numbers = Function.BEGIN_TERM, (message.kept_device_vote, message.kept_lease)
         case EndTerm():
             function, numbers = Function.END_TERM, ()
+        case VoteReturned():
+            function, numbers = Function.VOTE_RETURNED, ()
         case ConfirmOff():
             function, numbers = Function.CONFIRM_OFF, (message.nodeid, message.is_running)
         case AnnounceLease():
@@ -189,6 +193,8 @@ def decode(function: Function, data: bytes) -> TermMessage:
             return Stored(term, first)
         case Function.FAILED_STOP:
             return FailedStop(term, bool(first))
+        case Function.VOTE_RETURNED:
+            return VoteReturned(term)
     assert function is Function.END_TERM
     return EndTerm(term)
 
@@ -199,6 +205,7 @@ def encode_file(ledger: LedgerFile) -> bytes:
         "format": FILE_FORMAT,
         "new_disk": ledger.has_new_disk,
         "relied": None if ledger.relied is None else _record_to_json(ledger.relied),
+        "voters_digest": ledger.voters_digest,
         "nodes": {str(nodeid): _record_to_json(record) for nodeid, record in sorted(ledger.records.items())},
     }
     return json.dumps(saved).encode() + b"\n"
@@ -224,7 +231,7 @@ def decode_file(content: bytes) -> LedgerFile:
         if len(records) > NODES_MAX:
             raise ValueError(f"it lists more than {NODES_MAX} nodes")
         relied = None if saved["relied"] is None else _record_from_json(saved["relied"])
-        return LedgerFile(records, relied, bool(saved["new_disk"]))
+        return LedgerFile(records, relied, bool(saved["new_disk"]), _number(saved.get("voters_digest", 0)))
     except (LookupError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None
 

@@ -30,6 +30,7 @@ from aisexec.services.ledger.messages import (
     Stored,
     TermId,
     Use,
+    VoteReturned,
 )
 from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
 from aisexec.services.ledger.power_status import PowerStatus
@@ -112,7 +113,6 @@ class Ledger(OwnRecord):
 
     def start(self) -> None:
         stored = self._leases.load()
-        self._voters = voters(self.context)
         self._wants_unleased = Use.SERVICES in stored.unleased or self.is_only_node
         self._stop_ms, self._stop_digest = stored.stop_ms, stored.stop_digest
         self._leases.want(self._wanted_record())
@@ -145,10 +145,16 @@ class Ledger(OwnRecord):
             self.context.call_later(0.0, self.update)  # the vote decides whether a member is fenced
         has_returned = votes and not self.memory.has_device_vote
         self.memory.on_device_voted(votes, self.context.now)
-        if has_returned and self.memory.is_ring_intact and not self._covers(self._members):
+        if has_returned and not self._covers(self._members):
             # Rule BREAK: the absent nodes may have had the vote meanwhile, and may still be counting it.
+            if self.memory.is_ring_intact:
+                self.memory.on_quorum_lost()
+            self._send(VoteReturned(TermId(self._ring_seq, 0)))
+
+    def _on_vote_returned(self) -> None:
+        """On the coordinator, replace the term unless this node has had the vote all along."""
+        if self._proposed is not None and self.memory.device_votes_since > self._proposed_at:
             self.memory.on_quorum_lost()
-        if has_returned and self._proposed is not None and not self._covers(self._members):
             self._end_term()
             self._coordinate(is_first=False)
 
@@ -171,7 +177,7 @@ class Ledger(OwnRecord):
             # The others do not wait for the lease of a node that has announced its leave.
             lease = 0.0 if self._is_leaving else inf if self.is_two_node else self.lease
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, lease)
-            self._proposed = begin.term
+            self._proposed, self._proposed_at = begin.term, context.now
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
             self._end_term()
@@ -197,6 +203,8 @@ class Ledger(OwnRecord):
             case EndTerm() if is_coordinator and self._phase in (Phase.DECIDING, Phase.IN_TERM):
                 self._phase = Phase.NO_TERM
                 self._leases.end_term()
+            case VoteReturned():
+                self._on_vote_returned()
             case _ if message.term != self.memory.term_id:
                 return
             case ConfirmOff(is_running=True):

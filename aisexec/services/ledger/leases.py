@@ -23,6 +23,7 @@ from aisexec.services.ledger.messages import (
     TermMessage,
     Use,
 )
+from aisexec.services.ledger.voters import voters
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR
 
@@ -133,6 +134,7 @@ class Leases:
         self.wanted = Record()
         self.relied: Record | None = None
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
+        self._voters_digest = 0
         self.lease_ms = 0
         """The length of this node's lease."""
         self.unleased = Use.NONE
@@ -159,6 +161,7 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
+        self._voters_digest = stored.voters_digest
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -181,10 +184,13 @@ class Leases:
             self.relied = _at_most(self.relied, wanted)
         self._update()
 
-    def withdraw(self) -> None:
-        """Rely on no record until one is confirmed again."""
-        self._remember_longer_lease(Record(self.lease_ms))
-        self.relied = None
+    def _check_voters(self) -> None:
+        """Rule COVER: if the voters have changed, rely on no record until one is confirmed among them."""
+        digest = voters(self._context).digest
+        if digest != self._voters_digest and self.relied is not None:
+            self._remember_longer_lease(Record(self.relied.lease_ms))
+            self.relied = None
+        self._voters_digest = digest
 
     def _remember_longer_lease(self, given_up: Record) -> None:
         if self._given_up_timer is not None:
@@ -212,6 +218,7 @@ class Leases:
 
     def _update(self) -> None:
         here, wanted = self._context.nodeid, self.wanted
+        self._check_voters()
         self._extend_lease()
         # The file has what this node wants, so that a restarted daemon asks for maintenance again.
         # It keeps a lease that was given up for as long as the guard may enforce it.
@@ -220,7 +227,8 @@ class Leases:
             own = own._replace(lease_ms=max(own.lease_ms, self._given_up.lease_ms))
         else:
             relied = relied._replace(lease_ms=max(relied.lease_ms, self._given_up.lease_ms))
-        self._disk.store(LedgerFile({**self.records, here: own}, relied, self.has_new_disk))
+        records = {**self.records, here: own}
+        self._disk.store(LedgerFile(records, relied, self.has_new_disk, self._voters_digest))
         most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
         # A version that is not on the disk yet could be used again, with other contents, after a crash.
         version = self._disk.stored.records.get(here, Record()).version

@@ -235,7 +235,13 @@ class FailedStop(NamedTuple):
     is_failing: bool
 
 
-TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored | FailedStop
+class VoteReturned(NamedTuple):
+    """The quorum device votes for the sender again, in a ring whose members do not cover."""
+
+    term: TermId
+
+
+TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored | FailedStop | VoteReturned
 
 
 class LedgerFile(NamedTuple):
@@ -245,3 +251,5 @@ class LedgerFile(NamedTuple):
     relied: Record | None = None
     """The record on which the node itself relies, or None if no record of it has ever been confirmed."""
     has_new_disk: bool = False
+    voters_digest: int = 0
+    """Identifies the voters among which the disks that confirmed `relied` cover."""

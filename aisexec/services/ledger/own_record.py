@@ -60,10 +60,6 @@ class OwnRecord(Control):
         # If `two_node` has ended, the guard has no lease until AMF says so with `want_unleased`.
         self._wants_unleased |= Use.SERVICES in self._leases.wanted.unleased & ~self._two_node_uses
         self._configure_unfencing()
-        old, self._voters = self._voters, voters(self.context)
-        absent, disks = (old.nodes & self._voters.nodes) - self._members, self.members & self._voters.nodes
-        if old != self._voters and absent and not self._voters.covers(disks):
-            self._leases.withdraw()  # rule COVER: with the new votes, a node without the record has quorum
         self._leases.want(self._wanted_record())
 
     def _are_enough_disks(self, disks: Set[int]) -> bool:

@@ -30,7 +30,7 @@ from aisexec.services.ledger.term import (
 )
 from aisexec.services.ledger.tie import Tie, wins_tie
 from aisexec.services.ledger.unfencing import Unfencing
-from aisexec.services.ledger.voters import VoterSet, is_two_node_set
+from aisexec.services.ledger.voters import is_two_node_set
 from aisexec.services.timers import Alarm
 
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
@@ -85,10 +85,9 @@ class LedgerState(Service):
         """The same for AMF's table, which a witness may lack."""
         self._proposed: TermId | None = None
         """On the coordinator, the term that it has begun in this ring and has not ended."""
+        self._proposed_at = -inf
         self._unsent: list[TermMessage] = []
         self._wants_unleased = False
-        self._voters = VoterSet((), 0, 0)
-        """The voters when the settings last changed."""
         self._device_ms = 0
         """The longest device timeout since the start. A poll timer may outlast a reload that shortens it."""
         self.known_off: set[int] = set()

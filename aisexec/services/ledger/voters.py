@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
@@ -31,6 +32,11 @@ class VoterSet(NamedTuple):
     def nodes(self) -> frozenset[int]:
         """The ids of all nodes in the nodelist."""
         return frozenset(nodeid for nodeid, _ in self.votes)
+
+    @property
+    def digest(self) -> int:
+        """A number that changes with the voters."""
+        return zlib.crc32(repr(tuple(self)).encode())
 
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
