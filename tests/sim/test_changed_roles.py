@@ -275,6 +275,31 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     assert runs_twice(plan, prepare)
 
 
+def test_reload_that_adds_nodes_leaves_the_lease_unconfirmed_until_enough_have_joined():
+    seen = []
+
+    def prepare(network):
+        pair_that_grows(network)
+        for time in (5.5, 7.0, 12.0):
+            network.at(time, lambda: seen.append(ledger_of(network, 1)._leases.relied is not None))
+
+    play(GROWN.replace("6.2 crash 1\n", ""), prepare)
+    assert seen == [True, False, True]
+
+
+def test_daemon_that_restarts_with_other_voters_inherits_no_unlimited_lease():
+    seen = []
+
+    def prepare(network):
+        pair_that_grows(network)
+        ask = Ledger.may_inherit_unlimited_lease
+        network.at(7, lambda: seen.append(ask(ledger_of(network, 1), in_maintenance=True)))
+
+    steps = "1 use 1 10 amf\n4.5 amf.order 1 10 maintenance_on cluster\n6 crash 1\n6 crash 2\n6.5 start 1\n"
+    play(f"{THREE}heal 9\n0 start 1\n0 start 2\n{steps}", prepare)
+    assert seen == [False]
+
+
 def without(keys, prefix):
     return {key: value for key, value in keys.items() if not key.startswith(prefix)}
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from aisexec.icmap import Value
 from aisexec.services.amf.model import Cluster, Component, Group
 from aisexec.services.distribution.messages import Action, ServiceChange
 from aisexec.services.options import ExecutiveOptions, Reconfiguration
@@ -90,19 +91,36 @@ def dangers(old: ExecutiveOptions, new: Reconfiguration, members: Sequence[int])
         yield "The change turns encryption off. To do that, edit the file on each node and reload."
     if not old.votequorum or quorum == old.quorum or quorum.last_man_standing or quorum.allow_downscale:
         return
-    votes = quorum.device.votes if quorum.device is not None else 0
-    for place, nodeid in enumerate(options.addresses):
-        written = new.keys.get(f"nodelist.node.{place}.quorum_votes")
-        votes += (1 if written is None else written.number) if nodeid in members else 0
-    two_node = is_two_node(quorum.two_node, len(options.addresses))
-    needed = votes_needed(quorum.expected_votes, 0, two_node=two_node)
-    if votes < needed and not (
-        quorum.tie_breaker is not TieBreaker.NONE and 2 * votes == quorum.expected_votes
-    ):
+    votes, needed = _votes_of(members, options, new.keys), _votes_needed(options)
+    with_device = votes + (quorum.device.votes if quorum.device is not None else 0)
+    is_tie = quorum.tie_breaker is not TieBreaker.NONE and 2 * with_device == quorum.expected_votes
+    if with_device < needed and not is_tie:
         yield (
-            f"The running nodes would have {votes} of the {needed} votes that quorum needs, and all services"
-            " would stop. Start the nodes that are down, and add one node at a time."
+            f"The running nodes would have {with_device} of the {needed} votes that quorum needs, and all"
+            " services would stop. Start the nodes that are down, and add one node at a time."
         )
+        return
+    absent = old.addresses.keys() & options.addresses.keys() - set(members)
+    needs_device = votes < needed or _votes_of(members, old, old.keys) < _votes_needed(old)
+    if absent and needs_device and (quorum.device or old.quorum.device):
+        yield (
+            "The nodes that are down could get the quorum device's vote without knowing of this change, and"
+            " run the services a second time. Start them first, or remove them."
+        )
+
+
+def _votes_of(members: Sequence[int], options: ExecutiveOptions, keys: Mapping[str, Value]) -> int:
+    written = (
+        keys.get(f"nodelist.node.{place}.quorum_votes")
+        for place, nodeid in enumerate(options.addresses)
+        if nodeid in members
+    )
+    return sum(1 if one is None else one.number for one in written)
+
+
+def _votes_needed(options: ExecutiveOptions) -> int:
+    two_node = is_two_node(options.quorum.two_node, len(options.addresses))
+    return votes_needed(options.quorum.expected_votes, 0, two_node=two_node)
 
 
 def locks_out_absent_nodes(old: ExecutiveOptions, new: ExecutiveOptions) -> bool:

@@ -186,11 +186,14 @@ class Leases:
 
     def _check_voters(self) -> None:
         """Rule COVER: if the voters have changed, rely on no record until one is confirmed among them."""
-        digest = voters(self._context).digest
-        if digest != self._voters_digest and self.relied is not None:
+        if self.relied is not None and voters(self._context).digest != self._voters_digest:
             self._remember_longer_lease(Record(self.relied.lease_ms))
             self.relied = None
-        self._voters_digest = digest
+
+    @property
+    def was_ever_confirmed(self) -> bool:
+        """False until this node's first record is confirmed, as after an upgrade from release 1.3.4."""
+        return bool(self._voters_digest)
 
     def _remember_longer_lease(self, given_up: Record) -> None:
         if self._given_up_timer is not None:
@@ -266,6 +269,7 @@ class Leases:
         is_delivered = self._term is not None and here in self._numbers
         if is_delivered and self._announced is not None and self.is_confirmed(here):
             self.relied = _at_most(self._announced, self.wanted)
+            self._voters_digest = voters(self._context).digest
 
     def is_confirmed(self, nodeid: int) -> bool:
         """Return False while a member's last announcement is not on its own disk and on enough others."""

@@ -252,4 +252,4 @@ class LedgerFile(NamedTuple):
     """The record on which the node itself relies, or None if no record of it has ever been confirmed."""
     has_new_disk: bool = False
     voters_digest: int = 0
-    """Identifies the voters among which the disks that confirmed `relied` cover."""
+    """Identifies the voters among which the last record was confirmed. Zero if none ever was."""

@@ -65,8 +65,8 @@ class OwnRecord(Control):
     def _are_enough_disks(self, disks: Set[int]) -> bool:
         """Rule COVER: return True if no partition can have quorum without one of these members."""
         term = self.memory.term
-        if term is not None and not term.absences and all(map(self._will_know, term.members - disks)):
-            return True
+        if term is not None and not term.absences and voters(self.context).nodes <= term.members:
+            return all(map(self._will_know, term.members - disks)) or self._covers(disks)
         return self._covers(disks)
 
     def _covers(self, nodes: Set[int]) -> bool:

@@ -242,11 +242,12 @@ def needs_current_tables(hellos: Mapping[int, Hello]) -> bool:
 def with_current_tables(hellos: Mapping[int, Hello], voters: VoterSet) -> frozenset[int]:
     """Rule TABLE: return the witnesses of a term that knew everything and that no other can have followed."""
     voters = cautious_voters(voters, joined_records(hellos))
-    for term in sorted({hello.last_term for hello in hellos.values() if hello.has_complete_tables}):
+    found = []
+    for term in {hello.last_term for hello in hellos.values() if hello.has_complete_tables}:
         witnesses = frozenset(nodeid for nodeid, hello in hellos.items() if hello.last_term == term)
         if voters.covers(witnesses, with_device=all(hellos[one].kept_device_vote for one in witnesses)):
-            return witnesses
-    return frozenset()
+            found.append(witnesses)
+    return found[0] if len(found) == 1 else frozenset()  # two terms mean that a break has gone unnoticed
 
 
 def joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:

@@ -35,8 +35,8 @@ class VoterSet(NamedTuple):
 
     @property
     def digest(self) -> int:
-        """A number that changes with the voters."""
-        return zlib.crc32(repr(tuple(self)).encode())
+        """A number that changes with the voters, and is never zero."""
+        return zlib.crc32(repr(tuple(self)).encode()) or 1
 
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""

@@ -197,6 +197,7 @@ class Device:
             error = CsError.NO_RESOURCES
         if error is CsError.OK:
             self._stop_waiting()
+            self._context.report_device_vote(False)
             us = self._ballot.us
             us.flags &= ~DEVICE_FLAGS
             if us.known_extra_info:  # older corosync nodes log this message as unknown

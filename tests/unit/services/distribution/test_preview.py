@@ -11,7 +11,7 @@ from aisexec.services.distribution import codec
 from aisexec.services.distribution.messages import Action, Change, File
 from aisexec.services.distribution.preview import dangers, service_changes
 from aisexec.services.options import ExecutiveOptions, Reconfiguration
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from tests.harness.failover import described
 from tests.harness.simulated import FAST
 
@@ -38,6 +38,9 @@ def test_change_that_loses_quorum_or_encryption_is_refused():
     trio = replace(pair, quorum=QuorumOptions(expected_votes=3), addresses=dict.fromkeys((1, 2, 3), ""))
     assert not list(dangers(pair, Reconfiguration(FAST, trio), [1, 2]))
     assert "1 of the 2 votes" in next(dangers(pair, Reconfiguration(FAST, trio), [1]))
+    with_device = replace(trio, quorum=replace(trio.quorum, expected_votes=5, device=DeviceOptions(2)))
+    assert not list(dangers(with_device, Reconfiguration(FAST, trio), [1, 2, 3]))
+    assert "device's vote" in next(dangers(with_device, Reconfiguration(FAST, trio), [1, 2]))
     assert "encryption off" in next(dangers(pair, Reconfiguration(FAST, replace(pair, encrypted=False)), [1]))
 
 
