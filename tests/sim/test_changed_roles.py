@@ -300,6 +300,37 @@ def test_daemon_that_restarts_with_other_voters_inherits_no_unlimited_lease():
     assert seen == [False]
 
 
+def test_reload_of_the_votes_that_only_one_side_applies_needs_proof(monkeypatch):
+    def prepare(network):
+        for nodeid, node in network.nodes.items():
+            votes, options = 3 if nodeid == 1 else 1, node.options
+            keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": votes}
+            keys = {**options.keys, **{key: u32(value) for key, value in keys.items()}}
+            quorum = replace(options.quorum, expected_votes=5, votes=votes)
+            weighted = replace(options, keys=keys, quorum=quorum)
+            network.at(5.5, partial(setattr, node, "options", weighted))
+
+    plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 20\n{STARTED}"
+    plan += "6.5 partition 1/2,3 13.5\n8 reload 1\n"
+    assert not runs_twice(plan, prepare)
+    monkeypatch.setattr(Ledger, "_has_new_voters", False)
+    assert runs_twice(plan, prepare)
+
+
+def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
+    def prepare(network):
+        devices([5000] * 2)(network)
+        options = network.nodes[1].options
+        keys = {"quorum.two_node": u8(1), "quorum.expected_votes": u32(2)}
+        quorum = replace(options.quorum, device=None, two_node=True, expected_votes=2)
+        pair = replace(options, keys=without(options.keys, "quorum.device") | keys, quorum=quorum)
+        network.at(5.5, partial(setattr, network.nodes[1], "options", pair))
+
+    steps = "5 crash 1\n5.2 stall 2 7\n6 start 1\n6 unvoted 1 34\n12 unplug 2\n13 start 2\n"
+    plan = SPLIT_WITH_DEVICE.replace("10 partition 1/2 36", "12 partition 1/2 28")
+    assert not runs_twice(plan + steps, prepare)
+
+
 def without(keys, prefix):
     return {key: value for key, value in keys.items() if not key.startswith(prefix)}
 

@@ -74,6 +74,7 @@ _HAS_NEW_DISK: Final = 1
 _WINS_TIE: Final = 2
 _HAS_COMPLETE_TABLES: Final = 4
 _KEPT_DEVICE_VOTE: Final = 8
+_HAS_NEW_VOTERS: Final = 16
 _IS_TWO_NODE: Final = 32
 _RUNS_NO_SERVICES: Final = 64
 
@@ -89,6 +90,7 @@ def encode_hello(hello: Hello) -> bytes:
     bits = _HAS_NEW_DISK * hello.has_new_disk | _WINS_TIE * hello.wins_tie
     bits |= _HAS_COMPLETE_TABLES * hello.has_complete_tables | _KEPT_DEVICE_VOTE * hello.kept_device_vote
     bits |= _IS_TWO_NODE * voters.two_node | _RUNS_NO_SERVICES * hello.runs_no_services
+    bits |= _HAS_NEW_VOTERS * hello.has_new_voters
     totals = (min(votes, _U32_MAX) for votes in (voters.expected, voters.needed, voters.device))
     rings = hello.ring_seq, *hello.last_term, last_ring.seq
     parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, *counts)]
@@ -134,6 +136,7 @@ def decode_hello(data: bytes) -> Hello:
         VoterSet(tuple(votes), expected, needed_votes, device, bool(bits & _IS_TWO_NODE)),
         LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members)),
         bool(bits & _RUNS_NO_SERVICES),
+        bool(bits & _HAS_NEW_VOTERS),
     )
 
 
@@ -162,7 +165,7 @@ def encode(message: TermMessage) -> bytes:
     numbers: tuple[int, ...]
     match message:
         case BeginTerm():
-            function, numbers = Function.BEGIN_TERM, (message.kept_device_vote, message.kept_lease)
+            function, numbers = Function.BEGIN_TERM, message[1:]
         case EndTerm():
             function, numbers = Function.END_TERM, ()
         case VoteReturned():
@@ -184,7 +187,7 @@ def decode(function: Function, data: bytes) -> TermMessage:
     term = TermId(ring_seq, time)
     match function:
         case Function.BEGIN_TERM:
-            return BeginTerm(term, bool(first), bool(second))
+            return BeginTerm(term, bool(first), bool(second), bool(third))
         case Function.CONFIRM_OFF:
             return ConfirmOff(term, first, bool(second))
         case Function.ANNOUNCE_LEASE:
@@ -205,7 +208,7 @@ def encode_file(ledger: LedgerFile) -> bytes:
         "format": FILE_FORMAT,
         "new_disk": ledger.has_new_disk,
         "relied": None if ledger.relied is None else _record_to_json(ledger.relied),
-        "voters_digest": ledger.voters_digest,
+        "confirmed_by": None if ledger.confirmed_by is None else ledger.confirmed_by._asdict(),
         "nodes": {str(nodeid): _record_to_json(record) for nodeid, record in sorted(ledger.records.items())},
     }
     return json.dumps(saved).encode() + b"\n"
@@ -231,9 +234,16 @@ def decode_file(content: bytes) -> LedgerFile:
         if len(records) > NODES_MAX:
             raise ValueError(f"it lists more than {NODES_MAX} nodes")
         relied = None if saved["relied"] is None else _record_from_json(saved["relied"])
-        return LedgerFile(records, relied, bool(saved["new_disk"]), _number(saved.get("voters_digest", 0)))
+        confirmed_by = None if saved["confirmed_by"] is None else _voters_from_json(saved["confirmed_by"])
+        return LedgerFile(records, relied, bool(saved["new_disk"]), confirmed_by)
     except (LookupError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None
+
+
+def _voters_from_json(saved: Any) -> VoterSet:
+    votes = tuple((_number(nodeid), _number(count)) for nodeid, count in saved["votes"])
+    expected, needed, device = (_number(saved[name], 2**64) for name in ("expected", "needed", "device"))
+    return VoterSet(votes, expected, needed, device, bool(saved["two_node"]))
 
 
 def _record_from_json(saved: Any) -> Record:

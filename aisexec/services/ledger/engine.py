@@ -174,13 +174,27 @@ class Ledger(OwnRecord):
             return
         may_act = context.quorate and not self._is_tie_disputed
         if may_act and self._proposed is None:
-            # The others do not wait for the lease of a node that has announced its leave.
-            lease = 0.0 if self._is_leaving else inf if self.is_two_node else self.lease
-            begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, lease)
+            begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
+            begin = begin._replace(has_new_voters=self._has_new_voters)
             self._proposed, self._proposed_at = begin.term, context.now
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
             self._end_term()
+
+    @property
+    def _awaited_lease(self) -> float:
+        """The seconds for which a term without this node certainly waits for it."""
+        if self._is_leaving:
+            return 0.0
+        if self.is_two_node:
+            return inf if Use.DURABLE in self._kept_uses else 0.0
+        return self.lease
+
+    @property
+    def _has_new_voters(self) -> bool:
+        """Rule VOTERS: True if absent nodes may have missed a change of the voters, and have quorum still."""
+        old = self._leases.confirmed_by
+        return old is not None and old != voters(self.context) and not old.covers(self._members)
 
     def _end_term(self) -> None:
         self._proposed = None
@@ -226,7 +240,7 @@ class Ledger(OwnRecord):
         context, memory, hellos = self.context, self.memory, self._hellos
         reaches_all = self._phase is not Phase.EXCHANGING
         self._tie.on_begin_term(self._members, reaches_all=reaches_all)
-        ring = self._ring()
+        ring = self._ring(message)
         if is_successor(hellos, ring.members, ring.voters, self._tie.choose):
             # Members that miss the message keep their predecessor, so the others can vouch for neither.
             memory.last_ring = LastRing(self._ring_seq, self._members) if reaches_all else LastRing()
@@ -259,16 +273,17 @@ class Ledger(OwnRecord):
             text = "Absent nodes may hold locks or services that no member knows of"
             context.log(LOG_NOTICE, f"{text}: waiting for {', and for '.join(waits)}")
 
-    def _ring(self) -> Ring:
+    def _ring(self, begin: BeginTerm) -> Ring:
         wanted = self._leases.wanted
         # The votes may have changed since the hellos, by a reload or by a node that has joined.
         voter_set = most_cautious([self._exchanged_voters(), voters(self.context)])
+        has_new_voters = begin.has_new_voters or any(one.has_new_voters for one in self._hellos.values())
         return Ring(
             self._members,
             self._aisexec_members - self.members,
             voter_set,
             Record(wanted.lease_ms, self._two_node_uses, wanted.needed),
-            may_have_rival(self._hellos, self._members, voter_set, self._tie.choose),
+            has_new_voters or may_have_rival(self._hellos, self._members, voter_set, self._tie.choose),
         )
 
     def _exchanged_voters(self) -> VoterSet:
@@ -343,6 +358,7 @@ class Ledger(OwnRecord):
             voters(self.context),
             memory.last_ring,
             self._policy.runs_no_services(),
+            self._has_new_voters,
         )
 
     @property

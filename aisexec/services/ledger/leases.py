@@ -23,7 +23,7 @@ from aisexec.services.ledger.messages import (
     TermMessage,
     Use,
 )
-from aisexec.services.ledger.voters import voters
+from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR
 
@@ -134,7 +134,9 @@ class Leases:
         self.wanted = Record()
         self.relied: Record | None = None
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
-        self._voters_digest = 0
+        self.confirmed_by: VoterSet | None = None
+        """The voters of the last confirmation. None before the first, as after an upgrade from 1.3.4."""
+        self._voters: VoterSet | None = None
         self.lease_ms = 0
         """The length of this node's lease."""
         self.unleased = Use.NONE
@@ -161,7 +163,7 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
-        self._voters_digest = stored.voters_digest
+        self.confirmed_by = stored.confirmed_by
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -186,14 +188,13 @@ class Leases:
 
     def _check_voters(self) -> None:
         """Rule COVER: if the voters have changed, rely on no record until one is confirmed among them."""
-        if self.relied is not None and voters(self._context).digest != self._voters_digest:
+        before, self._voters = self._voters, voters(self._context)
+        if before != self._voters:
+            self._numbers.pop(self._context.nodeid, None)  # the members acknowledged before they knew
+            self._announced = None
+        if self.relied is not None and self._voters != self.confirmed_by:
             self._remember_longer_lease(Record(self.relied.lease_ms))
             self.relied = None
-
-    @property
-    def was_ever_confirmed(self) -> bool:
-        """False until this node's first record is confirmed, as after an upgrade from release 1.3.4."""
-        return bool(self._voters_digest)
 
     def _remember_longer_lease(self, given_up: Record) -> None:
         if self._given_up_timer is not None:
@@ -231,7 +232,7 @@ class Leases:
         else:
             relied = relied._replace(lease_ms=max(relied.lease_ms, self._given_up.lease_ms))
         records = {**self.records, here: own}
-        self._disk.store(LedgerFile(records, relied, self.has_new_disk, self._voters_digest))
+        self._disk.store(LedgerFile(records, relied, self.has_new_disk, self.confirmed_by))
         most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
         # A version that is not on the disk yet could be used again, with other contents, after a crash.
         version = self._disk.stored.records.get(here, Record()).version
@@ -269,7 +270,7 @@ class Leases:
         is_delivered = self._term is not None and here in self._numbers
         if is_delivered and self._announced is not None and self.is_confirmed(here):
             self.relied = _at_most(self._announced, self.wanted)
-            self._voters_digest = voters(self._context).digest
+            self.confirmed_by = self._voters
 
     def is_confirmed(self, nodeid: int) -> bool:
         """Return False while a member's last announcement is not on its own disk and on enough others."""

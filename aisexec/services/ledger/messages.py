@@ -187,6 +187,8 @@ class Hello(NamedTuple):
     last_ring: LastRing = LastRing()
     runs_no_services: bool = False
     """True if the member knows that no service runs on it."""
+    has_new_voters: bool = False
+    """True if its voters have changed, and absent nodes may still have quorum by the old ones."""
 
 
 class BeginTerm(NamedTuple):
@@ -197,6 +199,8 @@ class BeginTerm(NamedTuple):
     """True if the quorum device has voted for it without a break."""
     kept_lease: bool
     """True if it has not lost quorum and its lease has not expired."""
+    has_new_voters: bool = False
+    """As in a hello. A reload may have changed the voters since."""
 
 
 class EndTerm(NamedTuple):
@@ -251,5 +255,5 @@ class LedgerFile(NamedTuple):
     relied: Record | None = None
     """The record on which the node itself relies, or None if no record of it has ever been confirmed."""
     has_new_disk: bool = False
-    voters_digest: int = 0
-    """Identifies the voters among which the last record was confirmed. Zero if none ever was."""
+    confirmed_by: VoterSet | None = None
+    """The voters among which the node's last record was confirmed, or None if none ever was."""

@@ -301,7 +301,7 @@ def _after_disk_loss(record: Record, hellos: Mapping[int, Hello], ring: Ring, vo
     """
     new = _lost_ledgers(hellos, ring)
     intact = ring.members - new - {record.lost_with}
-    if intact & hellos.keys() and not voters.others_cover(intact):
+    if intact & hellos.keys() and not voters.with_majority.others_cover(intact):
         return record._replace(lost_with=0)
     return reduce(Record.doubted, sorted(new), record)
 
@@ -315,5 +315,5 @@ def _may_have_lost_records(hellos: Mapping[int, Hello], ring: Ring, voters: Vote
     if len(new) == len(hellos) > 1:
         return False
     # A record needs disks that cover, or all nodes. So another member has it if the others have quorum.
-    lost = _lost_ledgers(hellos, ring)
-    return any(voters.others_cover(ring.members - {one}) or hellos.keys() == {one} for one in lost)
+    lost, others_cover = _lost_ledgers(hellos, ring), voters.with_majority.others_cover
+    return any(others_cover(ring.members - {one}) or hellos.keys() == {one} for one in lost)

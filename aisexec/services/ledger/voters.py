@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import zlib
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
@@ -33,11 +32,6 @@ class VoterSet(NamedTuple):
         """The ids of all nodes in the nodelist."""
         return frozenset(nodeid for nodeid, _ in self.votes)
 
-    @property
-    def digest(self) -> int:
-        """A number that changes with the voters, and is never zero."""
-        return zlib.crc32(repr(tuple(self)).encode()) or 1
-
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
         known = dict(self.votes)
@@ -52,6 +46,11 @@ class VoterSet(NamedTuple):
         """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
         """
         return self.total - self.of(nodes) - self.device * with_device < self.needed
+
+    @property
+    def with_majority(self) -> VoterSet:
+        """These voters, if quorum needs at least a majority. That makes the sets that cover the smallest."""
+        return self._replace(needed=max(self.needed, self.total // 2 + 1))
 
     def others_cover(self, nodes: Set[int]) -> bool:
         """Return True if the nodes outside this set cover without the quorum device."""

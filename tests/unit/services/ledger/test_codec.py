@@ -25,12 +25,15 @@ from aisexec.services.ledger.voters import VoterSet
 
 FORMAT_1 = (
     b'{"format": 1, "new_disk": false, "relied": {"lease_ms": 3200, "unleased": [], "needed": 2, "level": 1, '
-    b'"disk": 7, "version": 0}, "voters_digest": 5, '
+    b'"disk": 7, "version": 0}, '
+    b'"confirmed_by": {"votes": [[1, 1], [2, 1]], "expected": 3, "needed": 2, "device": 1, '
+    b'"two_node": false}, '
     b'"nodes": {"2": {"lease_ms": 23000, "unleased": ["services"], "needed": 2, '
     b'"level": 1, "disk": 9, "version": 4}}}\n'
 )
 RECORD = Record(23000, Use.SERVICES, 2, 1, 9, 4)
-CONTENTS = LedgerFile({2: RECORD}, Record(3200, Use.NONE, 2, 1, 7, 0), voters_digest=5)
+PAIR = VoterSet(((1, 1), (2, 1)), 3, 2, 1)
+CONTENTS = LedgerFile({2: RECORD}, Record(3200, Use.NONE, 2, 1, 7, 0), confirmed_by=PAIR)
 TERM = TermId(12, 1_800_000_000_000_000_000)
 HELLO = Hello(
     16, TERM, frozenset({3}), True, {2: RECORD}, {2: Absence(900, Use.LOCKS, True, False)},
