@@ -12,7 +12,7 @@ from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
-from aisexec.services.ledger.voters import VoterSet
+from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -180,9 +180,9 @@ def test_node_without_history_doubts_absent_nodes_beside_a_corosync_member():
 
 def test_lease_of_a_removed_node_stays_on_record():
     records = {1: Record(3200, level=1), 2: Record(3200, level=1), 3: Record(23_000, needed=1, level=1)}
-    voters = VoterSet(((1, 1), (2, 1)), 2, 2)
+    pair = VoterSet(((1, 1), (2, 1)), 2, 2)
     hellos = dict.fromkeys((1, 2), Hello(4, NO_TERM, frozenset(), False, records, {}))
-    ring = term.Ring(frozenset({1, 2}), frozenset(), voters, Record(3200))
+    ring = term.Ring(frozenset({1, 2}), frozenset(), pair, Record(3200))
     begun = term.begin_term(BeginTerm(TermId(4, 1), False, False), hellos, ring)
     assert begun.records[3] == Record(23_000, level=1, is_reverted=True)
     assert not begun.absences
@@ -271,7 +271,7 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     steps = "1 use 1 10 amf\n4 leave 2\n6 amf.order 1 10 maintenance_on cluster\n9 reload 1\n"
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(Leases, "_check_voters", lambda self: None)
+    monkeypatch.setattr(Leases, "_check_voters", lambda self: setattr(self, "_voters", voters(self._context)))
     assert runs_twice(plan, prepare)
 
 
@@ -329,6 +329,21 @@ def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
     steps = "5 crash 1\n5.2 stall 2 7\n6 start 1\n6 unvoted 1 34\n12 unplug 2\n13 start 2\n"
     plan = SPLIT_WITH_DEVICE.replace("10 partition 1/2 36", "12 partition 1/2 28")
     assert not runs_twice(plan + steps, prepare)
+
+
+def test_new_voters_are_confirmed_only_by_nodes_that_have_them():
+    seen = []
+
+    def prepare(network):
+        for node in network.nodes.values():
+            quorum = replace(node.options.quorum, last_man_standing=True)
+            network.at(2, partial(setattr, node, "options", replace(node.options, quorum=quorum)))
+        for time in (2.5, 8, 13, 18):
+            network.at(time, lambda: seen.append(ledger_of(network, 1)._leases.relied is not None))
+
+    restarts = "".join(f"{5 * one - 2} leave {one}\n{5 * one} start {one}\n" for one in (1, 2, 3))
+    play(f"{THREE}heal 19\n{STARTED}{restarts}", prepare)
+    assert seen == [True, False, False, True]
 
 
 def without(keys, prefix):

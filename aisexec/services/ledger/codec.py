@@ -175,7 +175,7 @@ def encode(message: TermMessage) -> bytes:
         case AnnounceLease():
             function, numbers = Function.ANNOUNCE_LEASE, _record_to_numbers(message.record)
         case Stored():
-            function, numbers = Function.STORED, (message.announcements,)
+            function, numbers = Function.STORED, message[1:]
         case FailedStop():
             function, numbers = Function.FAILED_STOP, (message.is_failing,)
     return _with_header(function, _TERM_MESSAGE.pack(*message.term, *(*numbers, *[0] * 12)[:12]))
@@ -193,7 +193,7 @@ def decode(function: Function, data: bytes) -> TermMessage:
         case Function.ANNOUNCE_LEASE:
             return AnnounceLease(term, _record_from_numbers(first, second, third, fourth, *rest))
         case Function.STORED:
-            return Stored(term, first)
+            return Stored(term, first, second)
         case Function.FAILED_STOP:
             return FailedStop(term, bool(first))
         case Function.VOTE_RETURNED:

@@ -194,7 +194,7 @@ class Ledger(OwnRecord):
     def _has_new_voters(self) -> bool:
         """Rule VOTERS: True if absent nodes may have missed a change of the voters, and have quorum still."""
         old = self._leases.confirmed_by
-        return old is not None and old != voters(self.context) and not old.covers(self._members)
+        return old is not None and old != voters(self.context) and not old.may_be_changed_by(self._members)
 
     def _end_term(self) -> None:
         self._proposed = None
@@ -241,7 +241,7 @@ class Ledger(OwnRecord):
         reaches_all = self._phase is not Phase.EXCHANGING
         self._tie.on_begin_term(self._members, reaches_all=reaches_all)
         ring = self._ring(message)
-        if is_successor(hellos, ring.members, ring.voters, self._tie.choose):
+        if not ring.is_rivalled and is_successor(hellos, ring.members, ring.voters, self._tie.choose):
             # Members that miss the message keep their predecessor, so the others can vouch for neither.
             memory.last_ring = LastRing(self._ring_seq, self._members) if reaches_all else LastRing()
         if not self._was_synchronised:

@@ -136,7 +136,7 @@ class Leases:
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
         self.confirmed_by: VoterSet | None = None
         """The voters of the last confirmation. None before the first, as after an upgrade from 1.3.4."""
-        self._voters: VoterSet | None = None
+        self._voters = VoterSet((), 0, 0)
         self.lease_ms = 0
         """The length of this node's lease."""
         self.unleased = Use.NONE
@@ -152,7 +152,7 @@ class Leases:
         self._in_flight = 0
         self._delivered = self._acknowledged = 0
         """The numbers of the term's last announcement, and of the last one that this node has answered."""
-        self._stored_by: dict[int, int] = {}
+        self._stored_by: dict[int, Stored] = {}
         self._ack_timer: Alarm | None = None
 
     def load(self) -> Record:
@@ -268,7 +268,8 @@ class Leases:
         """Rely on this node's latest announcement once it is confirmed."""
         here = self._context.nodeid
         is_delivered = self._term is not None and here in self._numbers
-        if is_delivered and self._announced is not None and self.is_confirmed(here):
+        is_confirmed = is_delivered and self.is_confirmed(here) and self._are_voters_shared()
+        if is_confirmed and self._announced is not None:
             self.relied = _at_most(self._announced, self.wanted)
             self.confirmed_by = self._voters
 
@@ -278,8 +279,20 @@ class Leases:
             return False  # `records` has the new record already
         if nodeid not in self._numbers:
             return True
-        disks = {member for member, count in self._stored_by.items() if count >= self._numbers[nodeid]}
+        disks = self._disks_with(nodeid)
         return nodeid in disks and self._are_enough(disks)
+
+    def _disks_with(self, nodeid: int) -> set[int]:
+        return {one for one, ack in self._stored_by.items() if ack.announcements >= self._numbers[nodeid]}
+
+    def _are_voters_shared(self) -> bool:
+        """Rule VOTERS: return False if the voters are new, and too few nodes have changed to them."""
+        old, new = self.confirmed_by, self._voters
+        if old is None or old == new:
+            return True
+        disks = self._disks_with(self._context.nodeid)
+        changed = {one for one in disks if self._stored_by[one].voters_digest == new.digest}
+        return self._are_enough(changed) and (new.nodes <= changed or old.may_be_changed_by(changed))
 
     def on_announce_lease(self, sender: int, message: AnnounceLease) -> None:
         """Record a member's announcement, and acknowledge it once it is on disk."""
@@ -293,7 +306,7 @@ class Leases:
 
     def on_stored(self, sender: int, message: Stored) -> None:
         """Count a member's disk towards this node's announcement."""
-        self._stored_by[sender] = message.announcements
+        self._stored_by[sender] = message
         if self.relied != _at_most(self.wanted, self.wanted):
             self._update()
 
@@ -310,7 +323,7 @@ class Leases:
         self._ack_timer = None
         if self._term is not None and self._disk.is_synced and self._delivered > self._acknowledged:
             self._acknowledged = self._delivered
-            self._send(Stored(self._term, self._delivered))
+            self._send(Stored(self._term, self._delivered, voters(self._context).digest))
 
 
 def _at_most(record: Record, limit: Record) -> Record:

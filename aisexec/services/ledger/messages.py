@@ -230,6 +230,8 @@ class Stored(NamedTuple):
 
     term: TermId
     announcements: int
+    voters_digest: int = 0
+    """Identifies the sender's voters."""
 
 
 class FailedStop(NamedTuple):

@@ -105,7 +105,8 @@ class OwnRecord(Control):
     @property
     def can_lift_leases(self) -> bool:
         """True if the members' disks are enough to let a member run without a lease."""
-        return not self.has_provider or self._are_enough_disks(self.members)
+        is_changing = self._leases.confirmed_by not in (None, voters(self.context))
+        return not self.has_provider or (self._are_enough_disks(self.members) and not is_changing)
 
     def set_stop_time(self, seconds: float, digest: int) -> None:
         """Announce how long this node's services may take to stop after its lease has expired."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
@@ -32,6 +33,11 @@ class VoterSet(NamedTuple):
         """The ids of all nodes in the nodelist."""
         return frozenset(nodeid for nodeid, _ in self.votes)
 
+    @property
+    def digest(self) -> int:
+        """A number that changes with the voters."""
+        return zlib.crc32(repr(tuple(self)).encode())
+
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
         known = dict(self.votes)
@@ -46,6 +52,10 @@ class VoterSet(NamedTuple):
         """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
         """
         return self.total - self.of(nodes) - self.device * with_device < self.needed
+
+    def may_be_changed_by(self, nodes: Set[int]) -> bool:
+        """Return True if no other nodes can have quorum among these voters, or replace them."""
+        return self.covers(nodes & self.nodes) and 2 * self.of(nodes & self.nodes) > self.of(self.nodes)
 
     @property
     def with_majority(self) -> VoterSet:
