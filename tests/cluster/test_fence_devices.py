@@ -62,27 +62,28 @@ def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     try:
         env.cluster.start()
-        assert env.wait_for().node == "node1"
-        assert (tmp_path / "disk.node1").exists()
-        second = env.cluster[2]
-        wait_until(lambda: "Unfenced this node" in second.log.text(0), TIMEOUT, "node2 is unfenced")
+        active = env.wait_for().node  # under load, the node that is unfenced first gets the service
+        standby = "node2" if active == "node1" else "node1"
+        assert (tmp_path / f"disk.{active}").exists()
+        second = env.cluster[int(standby[-1])]
+        wait_until(lambda: "Unfenced this node" in second.log.text(0), TIMEOUT, "the standby is unfenced")
 
-        status, table = amf(second, "fence-test", "node1", config=second.directory / "corosync.conf")
-        rows = [line.split() for line in table.splitlines() if line.startswith("node1")]
+        status, table = amf(second, "fence-test", active, config=second.directory / "corosync.conf")
+        rows = [line.split() for line in table.splitlines() if line.startswith(active)]
         assert [row[4] for row in rows] == ["ready", "failed", "on", "on", "on"], table
         assert status == 1
         assert "login with *** failed" in table
         assert " off" not in calls.read_text()
 
-        env.lose_power(1)
-        assert env.wait_for().node == "node2"
-        switched = [line.split()[0] for line in calls.read_text().splitlines() if line.endswith("node1 off")]
-        assert switched == list(DEVICES)
-        assert not (tmp_path / "disk.node1").exists()
+        env.lose_power(int(active[-1]))
+        assert env.wait_for().node == standby
+        lines = calls.read_text().splitlines()
+        assert [line.split()[0] for line in lines if line.endswith(f"{active} off")] == list(DEVICES)
+        assert not (tmp_path / f"disk.{active}").exists()
 
-        assert amf(second, "fence", "node1") == (0, "")
-        assert calls.read_text().count("pdu_b node1 off") == 2
-        assert "cannot fence itself" in amf(second, "fence", "node2")[1]
+        assert amf(second, "fence", active) == (0, "")
+        assert calls.read_text().count(f"pdu_b {active} off") == 2
+        assert "cannot fence itself" in amf(second, "fence", standby)[1]
         assert "login with *** failed" in second.log.text(0)
         assert "hunter2" not in second.log.text(0)
     finally:

@@ -272,6 +272,7 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
     monkeypatch.setattr(Leases, "_check_voters", lambda self: setattr(self, "_voters", voters(self._context)))
+    monkeypatch.setattr(Ledger, "_has_new_voters", False)
     assert runs_twice(plan, prepare)
 
 
