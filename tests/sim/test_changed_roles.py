@@ -11,7 +11,7 @@ from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import Leases
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
@@ -272,6 +272,7 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
     monkeypatch.setattr(Leases, "_check_voters", lambda self: setattr(self, "_voters", voters(self._context)))
+    monkeypatch.setattr(VoterSet, "digest", 1)
     monkeypatch.setattr(Ledger, "_has_new_voters", False)
     assert runs_twice(plan, prepare)
 
@@ -345,6 +346,21 @@ def test_new_voters_are_confirmed_only_by_nodes_that_have_them():
     restarts = "".join(f"{5 * one - 2} leave {one}\n{5 * one} start {one}\n" for one in (1, 2, 3))
     play(f"{THREE}heal 19\n{STARTED}{restarts}", prepare)
     assert seen == [True, False, False, True]
+
+
+def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
+    def prepare(network):
+        options = network.nodes[1].options
+        keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": 3}
+        keys = {**options.keys, **{key: u32(value) for key, value in keys.items()}}
+        weighted = replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=3))
+        network.at(2, partial(setattr, network.nodes[1], "options", weighted))
+        network.at(28, lambda: claims.append(ledger_of(network, 2).claim(Use.SERVICES)))
+
+    claims = []
+    steps = "3 leave 1\n5 start 1\n10 unplug 2\n10 unplug 3\n14 partition 1/2,3 16\n15 start 2\n15 start 3\n"
+    play(f"{THREE}heal 30\n{STARTED}{steps}", prepare)
+    assert claims == [Claim.NOTHING]
 
 
 def without(keys, prefix):

@@ -56,17 +56,17 @@ class Function(IntEnum):
 _HELLO: Final = struct.Struct("<4Q2H8I")
 _NODE: Final = struct.Struct("<I")
 _VOTES: Final = struct.Struct("<2I")
-_RECORD: Final = struct.Struct("<3I2H8I")
+_RECORD: Final = struct.Struct("<3I2H9I")
 _ABSENCE: Final = struct.Struct("<Ii5B")
-_TERM_MESSAGE: Final = struct.Struct("<2Q12I")
-"""The term's id and twelve numbers, of which a message uses as many as it has fields."""
+_TERM_MESSAGE: Final = struct.Struct("<2Q13I")
+"""The term's id and thirteen numbers, of which a message uses as many as it has fields."""
 
 HELLO_SIZE: Final = EXEC_HEADER.size + _HELLO.size
 TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
 _U32_MAX: Final = 2**32 - 1
 
-_OPTIONAL_NUMBERS: Final = "stop_ms", "reset_ms", "stop_digest", "tie_digest", "device_ms"
+_OPTIONAL_NUMBERS: Final = "stop_ms", "reset_ms", "stop_digest", "tie_digest", "device_ms", "voters_digest"
 
 _IS_REVERTED: Final = 0x80
 """A flag of a record. The following ones belong to a hello."""
@@ -143,17 +143,19 @@ def decode_hello(data: bytes) -> Hello:
 def _record_to_numbers(record: Record) -> tuple[int, ...]:
     flags = int(record.unleased) | int(record.policy) << 8 | _IS_REVERTED * record.is_reverted
     rest = record.disk, record.version, record.lost_with, record.stop_ms, record.reset_ms, record.stop_digest
-    return record.lease_ms, flags, record.needed, record.level, *rest, record.tie_digest, record.device_ms
+    last = record.tie_digest, record.device_ms, record.voters_digest
+    return record.lease_ms, flags, record.needed, record.level, *rest, *last
 
 
 @lru_cache(maxsize=NODES_MAX)  # every hello repeats the records of all nodes
 def _record_from_numbers(
     lease_ms: int, flags: int, needed: int, level: int, disk: int, version: int, *rest: int
 ) -> Record:
-    lost_with, stop_ms, reset_ms, stop_digest, tie_digest, device_ms = rest
+    lost_with, *numbers = rest
     policy, level = Policy(flags >> 8 & Policy.ALL), level & 0xFFFF
-    details = policy, stop_ms, reset_ms, stop_digest, tie_digest, device_ms, bool(flags & _IS_REVERTED)
-    return Record(lease_ms, _use(flags), needed, level, disk, version, lost_with, *details)
+    is_reverted = bool(flags & _IS_REVERTED)
+    first = lease_ms, _use(flags), needed, level, disk, version, lost_with, policy
+    return Record._make((*first, *numbers, is_reverted))
 
 
 def _use(number: int) -> Use:
@@ -178,7 +180,7 @@ def encode(message: TermMessage) -> bytes:
             function, numbers = Function.STORED, message[1:]
         case FailedStop():
             function, numbers = Function.FAILED_STOP, (message.is_failing,)
-    return _with_header(function, _TERM_MESSAGE.pack(*message.term, *(*numbers, *[0] * 12)[:12]))
+    return _with_header(function, _TERM_MESSAGE.pack(*message.term, *(*numbers, *[0] * 13)[:13]))
 
 
 def decode(function: Function, data: bytes) -> TermMessage:
@@ -253,11 +255,9 @@ def _record_from_json(saved: Any) -> Record:
     )
     level, lost_with = _number(saved["level"], 0xFFFF), _number(saved.get("lost_with", 0))
     policy = Policy(sum({Policy[name.upper()] for name in saved.get("policy", ())}) & Policy.ALL)
-    stop_ms, reset_ms, stop_digest, tie_digest, device_ms = (
-        _number(saved.get(name, 0)) for name in _OPTIONAL_NUMBERS
-    )
-    details = policy, stop_ms, reset_ms, stop_digest, tie_digest, device_ms, bool(saved.get("is_reverted"))
-    return Record(lease_ms, unleased, needed, level, disk, version, lost_with, *details)
+    numbers = (_number(saved.get(name, 0)) for name in _OPTIONAL_NUMBERS)
+    first = lease_ms, unleased, needed, level, disk, version, lost_with, policy
+    return Record._make((*first, *numbers, bool(saved.get("is_reverted"))))
 
 
 def _number(value: object, most: int = _U32_MAX) -> int:

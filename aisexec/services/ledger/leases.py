@@ -172,7 +172,7 @@ class Leases:
         """Set the record that this node wants. Whatever that gives up ends at once."""
         before = self.wanted
         is_lower = wanted.lease_ms < before.lease_ms or before.unleased not in wanted.unleased
-        is_lower |= before.policy not in wanted.policy
+        is_lower |= before.policy not in wanted.policy or wanted.voters_digest != before.voters_digest
         is_lower |= wanted.stop_ms < before.stop_ms or wanted.reset_ms < before.reset_ms
         is_lower |= wanted.stop_digest != before.stop_digest or wanted.tie_digest != before.tie_digest
         is_lower |= wanted.needed > before.needed > 0 or wanted.device_ms < before.device_ms

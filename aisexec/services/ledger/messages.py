@@ -16,8 +16,8 @@ LEVEL: Final = 1
 UNLISTED: Final = 0
 """The node id that stands for voters which are expected but are not in the nodelist."""
 
-UNKNOWN_TIE: Final = 2**32 - 1
-"""The `Record.tie_digest` of a node whose records disagree. No configuration has it."""
+DISPUTED: Final = 2**32 - 1
+"""A digest of a node whose records disagree. No configuration has it."""
 
 
 class Claim(IntEnum):
@@ -83,6 +83,8 @@ class Record(NamedTuple):
     """Identifies what decides an even split for it: a tie breaker or a quorum device. Zero means nothing."""
     device_ms: int = 0
     """How long it may count the quorum device's vote after the device has given it to others."""
+    voters_digest: int = 0
+    """Identifies its voters. Zero means that they are unknown."""
     is_reverted: bool = False
     """True if it has had a ledger, and has since been removed, or rolled back to corosync or 1.3.4."""
 
@@ -119,10 +121,15 @@ class Record(NamedTuple):
         times = max(self.stop_ms, other.stop_ms), max(self.reset_ms, other.reset_ms)
         version = self.version if disk else 0
         stop_digest = self.stop_digest if self.stop_digest == other.stop_digest else 0
-        digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else UNKNOWN_TIE
+        digests = stop_digest, self.tie_digest if self.tie_digest == other.tie_digest else DISPUTED
         joined = Record(lease_ms, unleased, needed, level, disk, version, 0, policy, *times, *digests)
         is_reverted = self.is_reverted or other.is_reverted
-        return joined._replace(device_ms=max(self.device_ms, other.device_ms), is_reverted=is_reverted)
+        voters = {self.voters_digest, other.voters_digest} - {0}
+        return joined._replace(
+            device_ms=max(self.device_ms, other.device_ms),
+            voters_digest=DISPUTED if len(voters) > 1 else max(voters, default=0),
+            is_reverted=is_reverted,
+        )
 
 
 class Absence(NamedTuple):

@@ -30,8 +30,9 @@ class OwnRecord(Control):
         unleased = self._two_node_uses | (Use.SERVICES if self._wants_unleased else Use.NONE)
         unleased |= Use.LOCKS if self.is_only_node else Use.NONE
         lease_ms = ceil(1000 * configured_lease(self.context))
-        needed = voters(self.context).needed
-        record = Record(lease_ms, unleased, needed, LEVEL, policy=self._configured_policy())
+        own = voters(self.context)
+        record = Record(lease_ms, unleased, own.needed, LEVEL, voters_digest=own.digest)
+        record = record._replace(policy=self._configured_policy())
         record = record._replace(tie_digest=self._tie.digest, device_ms=self._device_timeout_ms())
         return record._replace(stop_ms=self._stop_ms, reset_ms=self._reset_ms, stop_digest=self._stop_digest)
 

@@ -1,7 +1,7 @@
 """Rule SUCCESSION: which ring may trust leases if votequorum can give quorum to two partitions at once.
 
 That happens with `last_man_standing`, `allow_downscale` or `master_wins`, with a tie breaker and an odd
-total, and while nodes disagree on the expected votes. A node of the other partition then keeps renewing its
+total, and while nodes disagree on the voters. A node of the other partition then keeps renewing its
 lease. Only one ring can have a majority of the newest term, so every other ring waits for proof.
 
 A term becomes the newest one only by such a majority, by having all nodes, or by proof that all absent nodes
@@ -25,7 +25,11 @@ def may_have_rival(
     hellos: Mapping[int, Hello], members: Set[int], voters: VoterSet, choose: TieChoice
 ) -> bool:
     """Return True if absent nodes may have quorum, too, and may be acting on it."""
-    voters = cautious_voters(voters, joined_records(hellos))
+    records = joined_records(hellos)
+    voters = cautious_voters(voters, records)
+    digests = {0, *(records[nodeid].voters_digest for nodeid in hellos.keys() & records.keys())}
+    if any(records[nodeid].voters_digest not in digests for nodeid in records.keys() & voters.nodes):
+        return not is_successor(hellos, members, voters, choose)  # an absent node counts other votes
     if voters.covers(members, with_device=voters.of(members) < voters.needed):
         return False
     if voters.two_node:

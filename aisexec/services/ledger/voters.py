@@ -35,8 +35,8 @@ class VoterSet(NamedTuple):
 
     @property
     def digest(self) -> int:
-        """A number that changes with the voters."""
-        return zlib.crc32(repr(tuple(self)).encode())
+        """A number that changes with the voters. It is neither zero nor DISPUTED."""
+        return 1 + zlib.crc32(repr(tuple(self)).encode()) // 2
 
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
