@@ -236,7 +236,7 @@ def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, m
     cluster.partition([1], [2])
     cluster.pass_time(2)
     restart(cluster, "kill", "alpha")
-    cluster.pass_time(10)
+    cluster.pass_time(4)  # less than the startup timeout
     cluster.heal()
     table = cluster.engine("alpha").table
     assert cluster.wait(lambda: len(table.present) == 2 and table.may_assign, 10.0)
