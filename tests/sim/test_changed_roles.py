@@ -13,6 +13,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet, voters
+from aisexec.services.votequorum.counting import VOTES_PREFIX
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -361,6 +362,26 @@ def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
     steps = "3 leave 1\n5 start 1\n10 unplug 2\n10 unplug 3\n14 partition 1/2,3 16\n15 start 2\n15 start 3\n"
     play(f"{THREE}heal 30\n{STARTED}{steps}", prepare)
     assert claims == [Claim.NOTHING]
+
+
+def test_votes_that_are_set_at_run_time_reach_the_record():
+    seen = []
+
+    def prepare(network):
+        def set_votes():
+            node = network.nodes[1]
+            node.process.do(lambda: node.executive.map.set(f"{VOTES_PREFIX}1", u32(3)))
+
+        def compare():
+            seen.append(ledger_of(network, 2)._leases.records[1].voters_digest)
+            seen.append(voters(ledger_of(network, 1).context).digest)
+
+        network.at(2, compare)
+        network.at(3, set_votes)
+        network.at(4, compare)
+
+    play(f"{THREE}heal 5\n{STARTED}", prepare)
+    assert seen[0] == seen[1] != seen[2] == seen[3]
 
 
 def without(keys, prefix):

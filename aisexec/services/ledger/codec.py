@@ -26,7 +26,6 @@ from aisexec.services.ledger.messages import (
     TermId,
     TermMessage,
     Use,
-    VoteReturned,
 )
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
@@ -50,7 +49,6 @@ class Function(IntEnum):
     ANNOUNCE_LEASE = 4
     STORED = 5
     FAILED_STOP = 6
-    VOTE_RETURNED = 7
 
 
 _HELLO: Final = struct.Struct("<4Q2H8I")
@@ -170,8 +168,6 @@ def encode(message: TermMessage) -> bytes:
             function, numbers = Function.BEGIN_TERM, message[1:]
         case EndTerm():
             function, numbers = Function.END_TERM, ()
-        case VoteReturned():
-            function, numbers = Function.VOTE_RETURNED, ()
         case ConfirmOff():
             function, numbers = Function.CONFIRM_OFF, (message.nodeid, message.is_running)
         case AnnounceLease():
@@ -198,8 +194,6 @@ def decode(function: Function, data: bytes) -> TermMessage:
             return Stored(term, first, second)
         case Function.FAILED_STOP:
             return FailedStop(term, bool(first))
-        case Function.VOTE_RETURNED:
-            return VoteReturned(term)
     assert function is Function.END_TERM
     return EndTerm(term)
 

@@ -30,7 +30,6 @@ from aisexec.services.ledger.messages import (
     Stored,
     TermId,
     Use,
-    VoteReturned,
 )
 from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
 from aisexec.services.ledger.power_status import PowerStatus
@@ -49,7 +48,7 @@ from aisexec.services.ledger.voters import VoterSet, most_cautious, voters
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import NO_MAJORITY_KEY
+from aisexec.services.votequorum.counting import NO_MAJORITY_KEY, VOTES_PREFIX
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
@@ -121,6 +120,7 @@ class Ledger(OwnRecord):
         self._configure_unfencing()
         for key in _SETTINGS:
             self.context.map.track(key, self._on_key_changed)
+        self.context.map.track(VOTES_PREFIX, self._on_key_changed, prefix=True)
         self.context.map.track(NO_MAJORITY_KEY, self._on_majority_changed)
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
@@ -149,13 +149,9 @@ class Ledger(OwnRecord):
             # Rule BREAK: the absent nodes may have had the vote meanwhile, and may still be counting it.
             if self.memory.is_ring_intact:
                 self.memory.on_quorum_lost()
-            self._send(VoteReturned(TermId(self._ring_seq, 0)))
-
-    def _on_vote_returned(self) -> None:
-        """On the coordinator, replace the term unless this node has had the vote all along."""
-        if self._proposed is not None and self.memory.device_votes_since > self._proposed_at:
-            self.memory.on_quorum_lost()
-            self._end_term()
+            if self._proposed is not None:
+                self._end_term()
+        if (has_returned or not votes) and self._phase not in (Phase.EXCHANGING, Phase.EXCHANGED):
             self._coordinate(is_first=False)
 
     def on_quorum_changed(self) -> None:
@@ -172,14 +168,20 @@ class Ledger(OwnRecord):
         context = self.context
         if context.nodeid != min(self.members, default=None):
             return
-        may_act = context.quorate and not self._is_tie_disputed
+        may_act = context.quorate and not (self._is_tie_disputed or self._lacks_own_vote)
         if may_act and self._proposed is None:
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
             begin = begin._replace(has_new_voters=self._has_new_voters)
-            self._proposed, self._proposed_at = begin.term, context.now
+            self._proposed = begin.term
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
             self._end_term()
+
+    @property
+    def _lacks_own_vote(self) -> bool:
+        """Rule BREAK: True if quorum may rest on another member's device vote, whose breaks it misses."""
+        has_master = bool(self.context.map.number(MASTER_WINS_KEY))
+        return has_master and not (self.memory.has_device_vote or self._covers(self._members))
 
     @property
     def _awaited_lease(self) -> float:
@@ -217,8 +219,6 @@ class Ledger(OwnRecord):
             case EndTerm() if is_coordinator and self._phase in (Phase.DECIDING, Phase.IN_TERM):
                 self._phase = Phase.NO_TERM
                 self._leases.end_term()
-            case VoteReturned():
-                self._on_vote_returned()
             case _ if message.term != self.memory.term_id:
                 return
             case ConfirmOff(is_running=True):

@@ -12,6 +12,7 @@ from aisexec.services.ledger.messages import (
 )
 from aisexec.services.ledger.release import ReleaseRules
 from aisexec.services.quorum import Forecast
+from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec_ipc.health import Release
 
 
@@ -22,8 +23,13 @@ class Explanations(ReleaseRules):
         """Return what keeps this partition from granting or taking over, as phrases to follow "waiting for".
         """
         if self.term is None:
-            is_disputed = self.context.quorate and not self.is_deciding and self._is_tie_disputed
-            return ["a majority, because the other half may win the tie, too" if is_disputed else "quorum"]
+            if not self.context.quorate or self.is_deciding:
+                return ["quorum"]
+            if self._is_tie_disputed:
+                return ["a majority, because the other half may win the tie, too"]
+            if self.context.map.number(MASTER_WINS_KEY):
+                return [f"the quorum device's vote on {self.name_of(min(self.members))}"]
+            return ["quorum"]
         waits = [self.describe_wait(nodeid, use) for nodeid in sorted(self._blocking(use))]
         if use is Use.SERVICES:
             waits += (

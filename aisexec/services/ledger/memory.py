@@ -45,7 +45,7 @@ class Memory:
         self._ended_at: float | None = None
         """The term's last token rotation, or None while its ring is intact."""
         self._has_lost_quorum = False
-        self.device_votes_since = inf
+        self._device_votes_since = inf
 
     @property
     def term_id(self) -> TermId:
@@ -112,17 +112,17 @@ class Memory:
     @property
     def kept_device_vote(self) -> bool:
         """True if the quorum device has voted for this node without a break since the term."""
-        is_unbroken = self._ended_at is not None and self.device_votes_since <= self._ended_at
+        is_unbroken = self._ended_at is not None and self._device_votes_since <= self._ended_at
         return is_unbroken and not self._has_lost_quorum
 
     @property
     def has_device_vote(self) -> bool:
         """True if the quorum device voted for this node at its last poll."""
-        return self.device_votes_since < inf
+        return self._device_votes_since < inf
 
     def on_device_voted(self, votes: bool, now: float) -> None:
         """Note a poll of the quorum device. While it does not vote for this node, it may vote for others."""
-        self.device_votes_since = min(self.device_votes_since, now) if votes else inf
+        self._device_votes_since = min(self._device_votes_since, now) if votes else inf
 
     def absences(self, members: Set[int], now: float) -> dict[int, Absence]:
         """Return what the term knows about the nodes that are not among `members`."""

@@ -248,13 +248,7 @@ class FailedStop(NamedTuple):
     is_failing: bool
 
 
-class VoteReturned(NamedTuple):
-    """The quorum device votes for the sender again, in a ring whose members do not cover."""
-
-    term: TermId
-
-
-TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored | FailedStop | VoteReturned
+TermMessage = BeginTerm | EndTerm | ConfirmOff | AnnounceLease | Stored | FailedStop
 
 
 class LedgerFile(NamedTuple):

@@ -85,7 +85,6 @@ class LedgerState(Service):
         """The same for AMF's table, which a witness may lack."""
         self._proposed: TermId | None = None
         """On the coordinator, the term that it has begun in this ring and has not ended."""
-        self._proposed_at = -inf
         self._unsent: list[TermMessage] = []
         self._wants_unleased = False
         self._device_ms = 0
