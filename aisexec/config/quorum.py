@@ -43,8 +43,8 @@ def derive_quorum(
         problems.warning(
             section.where_of("two_node"),
             f"two_node is set but there are {len(nodes)} nodes in the nodelist",
-            "remove it: quorum ignores it once more than two nodes join, but it still prevents takeover"
-            " from a lost node",
+            "remove it: it gives quorum to any one or two nodes that are cut off, so a takeover may need"
+            " fencing or confirm-off",
         )
     counted = sum(node.votes for node in nodes)
     tracking = bool(section.value("expected_votes_tracking") or section.value("allow_downscale"))

@@ -384,6 +384,19 @@ def test_votes_that_are_set_at_run_time_reach_the_record():
     assert seen[0] == seen[1] != seen[2] == seen[3]
 
 
+@pytest.mark.parametrize("knows_of_two_node", [True, False])
+def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_two_node):
+    def prepare(network):
+        for node in network.nodes.values():
+            keys = {**node.options.keys, "quorum.two_node": u8(1)}
+            quorum = replace(node.options.quorum, two_node=True)
+            node.options = replace(node.options, quorum=quorum, keys=keys)
+
+    if not knows_of_two_node:  # quorum that the ledger cannot explain does not pass for an operator's word
+        monkeypatch.setattr("aisexec.services.ledger.voters.is_two_node_set", lambda context: False)
+    assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
+
+
 def without(keys, prefix):
     return {key: value for key, value in keys.items() if not key.startswith(prefix)}
 

@@ -185,7 +185,7 @@ def decode(function: Function, data: bytes) -> TermMessage:
     term = TermId(ring_seq, time)
     match function:
         case Function.BEGIN_TERM:
-            return BeginTerm(term, bool(first), bool(second), bool(third))
+            return BeginTerm(term, bool(first), bool(second), bool(third), bool(fourth))
         case Function.CONFIRM_OFF:
             return ConfirmOff(term, first, bool(second))
         case Function.ANNOUNCE_LEASE:

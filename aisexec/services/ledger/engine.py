@@ -39,6 +39,8 @@ from aisexec.services.ledger.term import (
     Knowledge,
     Ring,
     begin_term,
+    cautious_voters,
+    joined_records,
     needs_current_tables,
     suspected_by_witnesses,
     with_current_tables,
@@ -48,7 +50,7 @@ from aisexec.services.ledger.voters import VoterSet, most_cautious, voters
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import NO_MAJORITY_KEY, VOTES_PREFIX
+from aisexec.services.votequorum.counting import LOWERED_KEY, NO_MAJORITY_KEY, VOTES_PREFIX
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
@@ -171,7 +173,8 @@ class Ledger(OwnRecord):
         may_act = context.quorate and not (self._is_tie_disputed or self._lacks_own_vote)
         if may_act and self._proposed is None:
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
-            begin = begin._replace(has_new_voters=self._has_new_voters)
+            is_lowered = bool(context.map.number(LOWERED_KEY))
+            begin = begin._replace(has_new_voters=self._has_new_voters, has_lowered_votes=is_lowered)
             self._proposed = begin.term
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
@@ -241,7 +244,8 @@ class Ledger(OwnRecord):
         reaches_all = self._phase is not Phase.EXCHANGING
         self._tie.on_begin_term(self._members, reaches_all=reaches_all)
         ring = self._ring(message)
-        if not ring.is_rivalled and is_successor(hellos, ring.members, ring.voters, self._tie.choose):
+        succeeds = is_successor(hellos, ring.members, ring.voters, self._tie.choose)
+        if not ring.is_rivalled and (succeeds or self._is_forced(message, ring.voters)):
             # Members that miss the message keep their predecessor, so the others can vouch for neither.
             memory.last_ring = LastRing(self._ring_seq, self._members) if reaches_all else LastRing()
         if not self._was_synchronised:
@@ -278,13 +282,19 @@ class Ledger(OwnRecord):
         # The votes may have changed since the hellos, by a reload or by a node that has joined.
         voter_set = most_cautious([self._exchanged_voters(), voters(self.context)])
         has_new_voters = begin.has_new_voters or any(one.has_new_voters for one in self._hellos.values())
+        has_rival = may_have_rival(self._hellos, self._members, voter_set, self._tie.choose)
         return Ring(
             self._members,
             self._aisexec_members - self.members,
             voter_set,
             Record(wanted.lease_ms, self._two_node_uses, wanted.needed),
-            has_new_voters or may_have_rival(self._hellos, self._members, voter_set, self._tie.choose),
+            has_new_voters or (has_rival and not self._is_forced(begin, voter_set)),
         )
+
+    def _is_forced(self, begin: BeginTerm, voter_set: VoterSet) -> bool:
+        """Return True if an operator has lowered the expected votes, and so vouches for the absent nodes."""
+        needed = cautious_voters(voter_set, joined_records(self._hellos)).needed
+        return begin.has_lowered_votes and voter_set.of(self._members) + voter_set.device < needed
 
     def _exchanged_voters(self) -> VoterSet:
         return most_cautious(hello.voters for hello in self._hellos.values())

@@ -208,6 +208,8 @@ class BeginTerm(NamedTuple):
     """True if it has not lost quorum and its lease has not expired."""
     has_new_voters: bool = False
     """As in a hello. A reload may have changed the voters since."""
+    has_lowered_votes: bool = False
+    """True if the members expect fewer votes than they are configured to."""
 
 
 class EndTerm(NamedTuple):

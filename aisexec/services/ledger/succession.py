@@ -44,11 +44,8 @@ def is_successor(hellos: Mapping[int, Hello], members: Set[int], voters: VoterSe
 
     A member that has restarted, or has no ledger, may have been in a later term and does not count.
     """
-    votes = voters.of(members) + voters.device
-    if votes >= voters.total:
+    if voters.of(members) + voters.device >= voters.total:
         return True
-    if votes < cautious_voters(voters, joined_records(hellos)).needed:
-        return True  # an operator has lowered the expected votes, and so vouches for the absent nodes
     newest = max(hello.last_ring.seq for hello in hellos.values())
     remembering = {nodeid for nodeid, hello in hellos.items() if hello.last_ring.seq}
     for last in {hello.last_ring.members for hello in hellos.values() if hello.last_ring.seq == newest}:

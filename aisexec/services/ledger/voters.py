@@ -92,8 +92,10 @@ def voters(context: Context) -> VoterSet:
     two_node = is_two_node(is_two_node_set(context), max(len(votes), len(context.members)))
     device = options.device.votes if options.device is not None else 0
     needed = _minimum_quorum(options, two_node=two_node)
-    if device and context.map.number(MASTER_WINS_KEY):  # one node with the device's vote has quorum
-        needed = min(needed, 1 + device)
+    if context.map.number(MASTER_WINS_KEY):  # one node with the device's vote has quorum
+        needed = min(needed, max(1, device + min((count for _, count in votes), default=1)))
+    if is_two_node_set(context):  # votequorum counts the nodes that are present, and not the nodelist
+        needed = 1
     return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
 
 

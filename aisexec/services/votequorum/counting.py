@@ -22,6 +22,9 @@ WAITING_LINES_MAX: Final = 16
 NO_MAJORITY_KEY: Final = "runtime.aisexec.no_majority"
 """With auto_tie_breaker, 1 while the members have too few votes for quorum without the tie breaker."""
 
+LOWERED_KEY: Final = "runtime.aisexec.expected_votes_lowered"
+"""1 while all members expect fewer votes than the configuration. The key exists once that has happened."""
+
 VOTES_PREFIX: Final = "runtime.aisexec.votes."
 """With a node id, the votes last counted for that node. The key exists once it has had more than one."""
 
@@ -145,6 +148,10 @@ class Counting:
         has_tie_breaker = ballot.options.configured_tie_breaker is not TieBreaker.NONE
         if has_tie_breaker and keys.get(NO_MAJORITY_KEY) != no_majority:
             keys.set(NO_MAJORITY_KEY, no_majority)
+        expected = max((node.expected_votes for node in ballot.voters.members), default=VOTES_MAX)
+        is_lowered = expected < min(self._context.options.quorum.expected_votes, VOTES_MAX)
+        if keys.number(LOWERED_KEY, 0) != is_lowered:
+            keys.set(LOWERED_KEY, u8(is_lowered))
         if ballot.wait_for_all and ballot.waiting:
             if total != ballot.us.expected_votes:
                 self._log_waiting(total, ballot.us.expected_votes)

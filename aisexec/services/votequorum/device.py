@@ -220,9 +220,10 @@ class Device:
     def _poll(self, client: Client, message: bytes) -> None:
         request = QDEVICE_POLL_REQUEST.unpack(message)
         self._poller = client.id
-        self._context.report_device_vote(bool(request.cast_vote))  # even if the poll is for an old ring
         ring_id = self._ballot.ring_id
         error = self._check(_name(request.name))
+        if error is CsError.OK and self.can_operate:  # even if the poll is for an old ring
+            self._context.report_device_vote(bool(request.cast_vote))
         if not self.can_operate:
             error = CsError.ACCESS
         elif self.registered and (request.ring_nodeid, request.ring_seq) != (ring_id.rep, ring_id.seq):
