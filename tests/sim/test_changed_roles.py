@@ -11,9 +11,11 @@ from aisexec.icmap import u8, u32
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import Leases
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, Record, TermId, Use
+from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
+from aisexec.services.ledger.succession import is_successor
 from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec.services.votequorum.counting import VOTES_PREFIX
+from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -317,6 +319,7 @@ def test_reload_of_the_votes_that_only_one_side_applies_needs_proof(monkeypatch)
     plan += "6.5 partition 1/2,3 13.5\n8 reload 1\n"
     assert not runs_twice(plan, prepare)
     monkeypatch.setattr(Ledger, "_has_new_voters", False)
+    monkeypatch.setattr(VoterSet, "weights_of", lambda self, nodes: 0)
     assert runs_twice(plan, prepare)
 
 
@@ -395,6 +398,53 @@ def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_
     if not knows_of_two_node:  # quorum that the ledger cannot explain does not pass for an operator's word
         monkeypatch.setattr("aisexec.services.ledger.voters.is_two_node_set", lambda context: False)
     assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
+
+
+def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
+    def prepare(network):
+        for nodeid in (1, 2, 3):
+            node = network.nodes[nodeid]
+            options = node.options
+            node.options = replace(
+                options,
+                addresses={one: options.addresses[one] for one in (1, 2, 3)},
+                quorum=replace(options.quorum, expected_votes=3),
+                keys=without(options.keys, "nodelist.node.3.") | {"quorum.expected_votes": u32(3)},
+            )
+            network.at(2, partial(setattr, node, "options", options))
+
+    plan = f"seed 1\nnodes 1 2 3 4\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 40\n{STARTED}"
+    plan += "".join(f"{4 * one - 1} leave {one}\n{4 * one} start {one}\n" for one in (1, 2, 3))
+    plan += "16 partition 1,2,4/3 8\n19 start 4\n24 partition 1,2/3,4 16\n"
+    assert not runs_twice(plan, prepare)
+
+
+@pytest.mark.parametrize(("votes", "expected"), [(1, False), (3, True)])
+def test_last_ring_is_not_weighed_with_new_votes(votes, expected):
+    weighted = VoterSet(((1, 1), (2, 1), (3, 3)), 5, 3)
+    then = VoterSet(((1, 1), (2, 1), (3, votes)), 5, 3)
+    last = LastRing(8, then.nodes, then.weights_of(then.nodes))
+    hellos = {3: Hello(12, NO_TERM, frozenset(), False, {}, {}, last_ring=last)}
+    assert is_successor(hellos, {3}, weighted, min) is expected
+
+
+def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
+    claims = []
+
+    def prepare(network):
+        def lower():
+            node = network.nodes[1]
+            node.process.do(lambda: node.executive.services[VoteQuorum.id].send_expected_votes(1))
+
+        network.at(8, lower)
+        for time in (7, 14, 22):
+            network.at(time, lambda: claims.append(ledger_of(network, 1).claim(Use.SERVICES)))
+
+    plan = "seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nheal 23\n"
+    plan += "".join(f"0 start {one}\n" for one in range(1, 6))
+    plan += "".join(f"3 unplug {one}\n" for one in range(2, 6)) + "15 start 2\n"
+    play(plan, prepare)
+    assert claims == [Claim.NOTHING, Claim.EVERYTHING, Claim.EVERYTHING]
 
 
 def without(keys, prefix):

@@ -51,7 +51,7 @@ class Function(IntEnum):
     FAILED_STOP = 6
 
 
-_HELLO: Final = struct.Struct("<4Q2H8I")
+_HELLO: Final = struct.Struct("<4Q2H9I")
 _NODE: Final = struct.Struct("<I")
 _VOTES: Final = struct.Struct("<2I")
 _RECORD: Final = struct.Struct("<3I2H9I")
@@ -91,7 +91,7 @@ def encode_hello(hello: Hello) -> bytes:
     bits |= _HAS_NEW_VOTERS * hello.has_new_voters
     totals = (min(votes, _U32_MAX) for votes in (voters.expected, voters.needed, voters.device))
     rings = hello.ring_seq, *hello.last_term, last_ring.seq
-    parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, *counts)]
+    parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, last_ring.weights, *counts)]
     parts += map(_NODE.pack, sorted(hello.escorts))
     for nodeid, record in sorted(hello.records.items()):
         lease_ms, packed, needed, *rest = _record_to_numbers(record)
@@ -108,7 +108,7 @@ def decode_hello(data: bytes) -> Hello:
     """Decode a hello, ignoring any bytes that a later release appends. Raise AnomalyError if it is invalid.
     """
     ring_seq, term_seq, term_time, last_seq, bits, *numbers = _HELLO.unpack_from(data, EXEC_HEADER.size)
-    stopping_ms, expected, needed_votes, device, *counts = numbers
+    stopping_ms, expected, needed_votes, device, weights, *counts = numbers
     offset, lists = HELLO_SIZE, []
     for count, layout in zip(counts, (_NODE, _RECORD, _ABSENCE, _VOTES, _NODE), strict=True):
         end = offset + count * layout.size
@@ -132,7 +132,7 @@ def decode_hello(data: bytes) -> Hello:
         bool(bits & _KEPT_DEVICE_VOTE),
         stopping_ms,
         VoterSet(tuple(votes), expected, needed_votes, device, bool(bits & _IS_TWO_NODE)),
-        LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members)),
+        LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members), weights),
         bool(bits & _RUNS_NO_SERVICES),
         bool(bits & _HAS_NEW_VOTERS),
     )

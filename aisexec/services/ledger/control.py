@@ -48,7 +48,7 @@ class Control(Explanations):
             self.memory.has_complete_tables = True
         # A leaving node gives up its locks last, and takes nothing more. So no absent node will act.
         if term is not None and all(Use.LOCKS in one for one in cleared):
-            self.memory.last_ring = LastRing(self._ring_seq, self._members)
+            self.memory.last_ring = self._as_last_ring()
         passed = sum(time <= self.context.now for time in self._release_times())
         failing = sorted(self._failed_stops)
         own = self.is_unleased, self._wants_unleased, self._kept_uses
@@ -61,6 +61,9 @@ class Control(Explanations):
             members = {self.name_of(one): self._policy_of(one) for one in sorted(self.members) if term}
             self._policy_warning.update(self._leases.wanted.policy, members)
         self.update_fencing()
+
+    def _as_last_ring(self) -> LastRing:
+        return LastRing(self._ring_seq, self._members, voters(self.context).weights_of(self._members))
 
     def update_fencing(self) -> None:
         """Fence the nodes that some service waits for, and set the timer for the next lease that expires."""

@@ -39,8 +39,6 @@ from aisexec.services.ledger.term import (
     Knowledge,
     Ring,
     begin_term,
-    cautious_voters,
-    joined_records,
     needs_current_tables,
     suspected_by_witnesses,
     with_current_tables,
@@ -50,13 +48,18 @@ from aisexec.services.ledger.voters import VoterSet, most_cautious, voters
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import LOWERED_KEY, NO_MAJORITY_KEY, VOTES_PREFIX
+from aisexec.services.votequorum.counting import (
+    FORCED_RING_KEY,
+    LOWERED_QUORUM_KEY,
+    NO_MAJORITY_KEY,
+    VOTES_PREFIX,
+)
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 _SETTINGS: Final = (
     TWO_NODE_KEY, "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(),
-    "amf.fence", "amf.fence_required", MASTER_WINS_KEY, DEVICE_TIMEOUT_KEY,
+    "amf.fence", "amf.fence_required", MASTER_WINS_KEY, DEVICE_TIMEOUT_KEY, LOWERED_QUORUM_KEY,
 )  # fmt: skip
 """The cmap keys on which this node's record depends."""
 
@@ -173,7 +176,8 @@ class Ledger(OwnRecord):
         may_act = context.quorate and not (self._is_tie_disputed or self._lacks_own_vote)
         if may_act and self._proposed is None:
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
-            is_lowered = bool(context.map.number(LOWERED_KEY))
+            is_set_here = context.map.number(FORCED_RING_KEY) == self._ring_seq
+            is_lowered = is_set_here and bool(context.map.number(LOWERED_QUORUM_KEY))
             begin = begin._replace(has_new_voters=self._has_new_voters, has_lowered_votes=is_lowered)
             self._proposed = begin.term
             self._send(begin)
@@ -247,7 +251,7 @@ class Ledger(OwnRecord):
         succeeds = is_successor(hellos, ring.members, ring.voters, self._tie.choose)
         if not ring.is_rivalled and (succeeds or self._is_forced(message, ring.voters)):
             # Members that miss the message keep their predecessor, so the others can vouch for neither.
-            memory.last_ring = LastRing(self._ring_seq, self._members) if reaches_all else LastRing()
+            memory.last_ring = self._as_last_ring() if reaches_all else LastRing()
         if not self._was_synchronised:
             memory.forget()  # other members may act in this term, so this node is no witness of an older one
             return
@@ -293,8 +297,7 @@ class Ledger(OwnRecord):
 
     def _is_forced(self, begin: BeginTerm, voter_set: VoterSet) -> bool:
         """Return True if an operator has lowered the expected votes, and so vouches for the absent nodes."""
-        needed = cautious_voters(voter_set, joined_records(self._hellos)).needed
-        return begin.has_lowered_votes and voter_set.of(self._members) + voter_set.device < needed
+        return begin.has_lowered_votes and voter_set.of(self._members) < voter_set.needed
 
     def _exchanged_voters(self) -> VoterSet:
         return most_cautious(hello.voters for hello in self._hellos.values())

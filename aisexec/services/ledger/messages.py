@@ -165,6 +165,8 @@ class LastRing(NamedTuple):
 
     seq: int = 0
     members: frozenset[int] = frozenset()
+    weights: int = 0
+    """A digest of the votes that the members had. It is zero if each had one."""
 
 
 class Hello(NamedTuple):
@@ -209,7 +211,7 @@ class BeginTerm(NamedTuple):
     has_new_voters: bool = False
     """As in a hello. A reload may have changed the voters since."""
     has_lowered_votes: bool = False
-    """True if the members expect fewer votes than they are configured to."""
+    """True if an operator has lowered the expected votes in this ring."""
 
 
 class EndTerm(NamedTuple):

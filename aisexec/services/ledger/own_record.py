@@ -19,6 +19,7 @@ from aisexec.services.ledger.term import (
     cautious_voters,
 )
 from aisexec.services.ledger.voters import most_cautious, voters
+from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY
 
 DEVICE_TIMEOUT_KEY: Final = "quorum.device.timeout"
 
@@ -31,7 +32,8 @@ class OwnRecord(Control):
         unleased |= Use.LOCKS if self.is_only_node else Use.NONE
         lease_ms = ceil(1000 * configured_lease(self.context))
         own = voters(self.context)
-        record = Record(lease_ms, unleased, own.needed, LEVEL, voters_digest=own.digest)
+        needed = min(own.needed, self.context.map.number(LOWERED_QUORUM_KEY, 0) or own.needed)
+        record = Record(lease_ms, unleased, needed, LEVEL, voters_digest=own.digest)
         record = record._replace(policy=self._configured_policy())
         record = record._replace(tie_digest=self._tie.digest, device_ms=self._device_timeout_ms())
         return record._replace(stop_ms=self._stop_ms, reset_ms=self._reset_ms, stop_digest=self._stop_digest)

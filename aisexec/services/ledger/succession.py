@@ -48,8 +48,10 @@ def is_successor(hellos: Mapping[int, Hello], members: Set[int], voters: VoterSe
         return True
     newest = max(hello.last_ring.seq for hello in hellos.values())
     remembering = {nodeid for nodeid, hello in hellos.items() if hello.last_ring.seq}
-    for last in {hello.last_ring.members for hello in hellos.values() if hello.last_ring.seq == newest}:
+    for _, last, weights in {hello.last_ring for hello in hellos.values() if hello.last_ring.seq == newest}:
         kept = last & remembering
+        if kept != last and weights != voters.weights_of(last):
+            return False  # another part of that ring may be a majority by the old votes
         lead = voters.of(kept) - voters.of(last - kept)
         if lead < 0 or (lead == 0 and not (_has_tie_breaker(hellos, voters) and choose(last) in kept)):
             return False

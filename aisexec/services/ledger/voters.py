@@ -11,6 +11,7 @@ from aisexec.services.votequorum.config import TWO_NODE_KEY
 from aisexec.services.votequorum.counting import VOTES_PREFIX
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.votequorum.state import QDEVICE
 from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
 
@@ -37,6 +38,10 @@ class VoterSet(NamedTuple):
     def digest(self) -> int:
         """A number that changes with the voters. It is neither zero nor DISPUTED."""
         return 1 + zlib.crc32(repr(tuple(self)).encode()) // 2
+
+    def weights_of(self, nodes: Set[int]) -> int:
+        """Return a digest of these nodes' votes, which is zero if each has one."""
+        return zlib.crc32(b"".join(b"%d:%d " % one for one in self.votes if one[0] in nodes and one[1] != 1))
 
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
@@ -90,7 +95,8 @@ def voters(context: Context) -> VoterSet:
     options, addresses = context.options.quorum, context.options.addresses
     votes = tuple((nodeid, _votes_of(context, nodeid, place)) for place, nodeid in enumerate(addresses))
     two_node = is_two_node(is_two_node_set(context), max(len(votes), len(context.members)))
-    device = options.device.votes if options.device is not None else 0
+    counted = context.map.number(f"{VOTES_PREFIX}{QDEVICE}", 0)  # a rolling restart keeps the old votes
+    device = max(options.device.votes, counted) if options.device is not None else 0
     needed = _minimum_quorum(options, two_node=two_node)
     if context.map.number(MASTER_WINS_KEY):  # one node with the device's vote has quorum
         needed = min(needed, max(1, device + min((count for _, count in votes), default=1)))

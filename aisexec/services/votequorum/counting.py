@@ -10,7 +10,7 @@ from aisexec.icmap import u8, u32
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base import Context
 from aisexec.services.quorum import Forecast
-from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, signed
+from aisexec.services.votequorum.state import QDEVICE, VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
 from aisexec_ipc.ratelimit import RateLimit
@@ -22,8 +22,11 @@ WAITING_LINES_MAX: Final = 16
 NO_MAJORITY_KEY: Final = "runtime.aisexec.no_majority"
 """With auto_tie_breaker, 1 while the members have too few votes for quorum without the tie breaker."""
 
-LOWERED_KEY: Final = "runtime.aisexec.expected_votes_lowered"
-"""1 while all members expect fewer votes than the configuration. The key exists once that has happened."""
+LOWERED_QUORUM_KEY: Final = "runtime.aisexec.lowered_quorum"
+"""The votes that give quorum while all members expect fewer than the configuration has, or else 0."""
+
+FORCED_RING_KEY: Final = "runtime.aisexec.expected_votes_ring"
+"""The sequence number of the last ring in which the expected votes were set. A joining node inherits them."""
 
 VOTES_PREFIX: Final = "runtime.aisexec.votes."
 """With a node id, the votes last counted for that node. The key exists once it has had more than one."""
@@ -74,6 +77,20 @@ class Counting:
             key = f"{VOTES_PREFIX}{node.nodeid}"
             if keys.number(key, 1) != max(1, node.votes):
                 keys.set(key, u32(max(1, node.votes)))
+
+    def _publish_differences(self) -> None:
+        """Tell the ledger of a quorum or of device votes that the configuration does not show."""
+        ballot, keys, options = self._ballot, self._context.map, self._context.options.quorum
+        expected = max((node.expected_votes for node in ballot.voters.members), default=VOTES_MAX)
+        is_lowered = expected < min(options.expected_votes, VOTES_MAX)
+        device = ballot.voters.device.votes
+        values = {
+            LOWERED_QUORUM_KEY: votes_needed(expected, 0) if is_lowered else 0,
+            f"{VOTES_PREFIX}{QDEVICE}": device if options.device and device > options.device.votes else 0,
+        }
+        for key, value in values.items():
+            if keys.number(key, 0) != value:
+                keys.set(key, u32(value))
 
     def needed(
         self, *, allow_decrease: bool, expected: int = 0, downscale: bool = True
@@ -148,10 +165,7 @@ class Counting:
         has_tie_breaker = ballot.options.configured_tie_breaker is not TieBreaker.NONE
         if has_tie_breaker and keys.get(NO_MAJORITY_KEY) != no_majority:
             keys.set(NO_MAJORITY_KEY, no_majority)
-        expected = max((node.expected_votes for node in ballot.voters.members), default=VOTES_MAX)
-        is_lowered = expected < min(self._context.options.quorum.expected_votes, VOTES_MAX)
-        if keys.number(LOWERED_KEY, 0) != is_lowered:
-            keys.set(LOWERED_KEY, u8(is_lowered))
+        self._publish_differences()
         if ballot.wait_for_all and ballot.waiting:
             if total != ballot.us.expected_votes:
                 self._log_waiting(total, ballot.us.expected_votes)

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence, Set
 from typing import ClassVar, cast
 
-from aisexec.icmap import Change, u8
+from aisexec.icmap import Change, u8, u64
 from aisexec.limits import LOG_INTERVAL, VOTES_UNSENT_MAX
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.messages import (
@@ -28,7 +28,7 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.services.quorum import Quorum
 from aisexec.services.votequorum.clients import Clients, Trackers
 from aisexec.services.votequorum.config import LiveConfiguration
-from aisexec.services.votequorum.counting import Counting
+from aisexec.services.votequorum.counting import FORCED_RING_KEY, Counting
 from aisexec.services.votequorum.device import DEVICE_FLAGS, OPERATION_REGISTER, Device
 from aisexec.services.votequorum.extra_info import ExtraInfo
 from aisexec.services.votequorum.lms import LastManStanding
@@ -362,6 +362,7 @@ class VoteQuorum(Service):
 
     def _expect(self, votes: int) -> None:
         ballot = self.ballot
+        self.context.map.set(FORCED_RING_KEY, u64(ballot.ring_id.seq))
         self._counting.expect(votes)
         self._trackers.notify_expected_votes()
         self._configuration.set_floor(votes)
