@@ -27,7 +27,7 @@ from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View
 from aisexec.services.durable.writer import Writer
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import UNLISTED, Claim, Use
-from aisexec.services.ledger.voters import voters
+from aisexec.services.ledger.voters import current_voters
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
@@ -220,7 +220,7 @@ class Durable(Service):
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
         return Status(
             replica,
-            voters(self.context),
+            current_voters(self.context),
             self.context.wall_time // 1_000_000_000,
             self.context.quorate,
             self._wanted or any(owner.needs_journal for owner in self._owners),

@@ -51,7 +51,7 @@ class Control(Explanations):
             self.memory.last_ring = self._as_last_ring()
         passed = sum(time <= self.context.now for time in self._release_times())
         failing = sorted(self._failed_stops)
-        own = self.is_unleased, self._wants_unleased, self._kept_uses
+        own = self.is_unleased, self._wants_unleased, self._kept_uses, self._leases.wanted.needed
         answers = self.is_deciding, term and term.id, released, cleared, passed, own, failing
         if answers != self._answers:
             self._answers = answers

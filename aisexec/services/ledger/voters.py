@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aisexec.services.base import Context
 from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import VOTES_PREFIX
+from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY, VOTES_PREFIX
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.services.votequorum.state import QDEVICE
@@ -103,6 +103,13 @@ def voters(context: Context) -> VoterSet:
     if is_two_node_set(context):  # votequorum counts the nodes that are present, and not the nodelist
         needed = 1
     return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
+
+
+def current_voters(context: Context) -> VoterSet:
+    """Return `voters` with the quorum that is in force, which an operator or a rolling restart may lower."""
+    configured = voters(context)
+    lowered = context.map.number(LOWERED_QUORUM_KEY, 0) or configured.needed
+    return configured._replace(needed=min(configured.needed, lowered))
 
 
 def _votes_of(context: Context, nodeid: int, place: int) -> int:

@@ -20,7 +20,7 @@ from aisexec.services.amf.table.replica_record import DataState, ReplicaRecord, 
 from aisexec.services.amf.table.state import Table, has_one_primary
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
-from aisexec.services.ledger.voters import voters
+from aisexec.services.ledger.voters import current_voters, voters
 from aisexec.services.timers import Alarm
 
 POLL_INTERVAL_MIN: Final = 0.005
@@ -178,7 +178,7 @@ class ReplicaKeeper:
         record = table.replica_record(group)
         intact = {nodeid for nodeid, one in statuses.items() if one.remembers or not record.version}
         is_complete = table.nodes_of(group) <= table.present
-        return is_complete or record.contenders <= intact or voters(self._context).covers(intact)
+        return is_complete or record.contenders <= intact or current_voters(self._context).covers(intact)
 
     def _may_peer_continue(self, group: Group) -> bool:
         """Return True if the primary is on the absent one of two nodes, which nothing keeps from writing."""
