@@ -16,7 +16,7 @@ from aisexec.services.ledger.succession import is_successor
 from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec.services.votequorum.counting import VOTES_PREFIX
 from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.sim.cluster.history import Violation
+from aisexec.sim.cluster.history import Answered, Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.programs.device import NAME, QuorumDevice
@@ -445,6 +445,57 @@ def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
     plan += "".join(f"3 unplug {one}\n" for one in range(2, 6)) + "15 start 2\n"
     play(plan, prepare)
     assert claims == [Claim.NOTHING, Claim.EVERYTHING, Claim.EVERYTHING]
+
+
+def listing(options, count):
+    """Return the options that `aisctl node add` or `remove` writes for the first `count` nodes."""
+    keys = {**options.keys, "quorum.expected_votes": u32(count), "quorum.two_node": u8(count == 2)}
+    for place in range(count, 3):
+        keys = without(keys, f"nodelist.node.{place}.")
+    quorum = replace(options.quorum, expected_votes=count, two_node=count == 2)
+    addresses = {one: options.addresses[one] for one in range(1, count + 1)}
+    return replace(options, addresses=addresses, quorum=quorum, keys=keys)
+
+
+@pytest.mark.parametrize(("before", "after"), [(1, 2), (2, 3), (3, 2), (2, 1)])
+def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, after):
+    confirmed = []
+
+    def prepare(network):
+        define((1, 2, 3), PROGRAM, 1, hosts=(1,))(network)
+        for node in network.nodes.values():
+            network.at(7, partial(setattr, node, "options", listing(node.options, after)))
+            node.options = listing(node.options, before)
+        network.at(9, lambda: confirmed.append(ledger_of(network, 1)._leases.confirmed_by))
+
+    steps = "".join(f"0 start {one}\n" for one in range(1, before + 1))
+    steps += f"5 leave {before}\n" * (after < before)
+    play(f"{THREE}heal 10\n{steps}8 reload 1\n", prepare)
+    assert [len(one.nodes) for one in confirmed] == [after]
+
+
+def expect_three_votes(network):
+    node = network.nodes[1]
+
+    def lower():
+        node.executive.services[VoteQuorum.id].send_expected_votes(3)
+
+    network.at(8, lambda: node.process.do(lower))
+
+
+def test_tie_breaker_with_lowered_votes_lets_one_half_act():
+    plan = f"seed 1\nnodes 1 2 3 4\nquorum provider=1 tie_breaker=1\nheal 36\n{STARTED}0 start 4\n"
+    assert not runs_twice(plan + "4 leave 4\n16 partition 1,2/3,4 20\n24 start 4\n", expect_three_votes)
+
+
+def test_change_that_a_lowered_quorum_has_committed_survives():
+    plan = f"""seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nkeys ckpt.durable=*\nheal 34
+{STARTED}0 start 4\n0 start 5\n2 use 1 12 ckpt\n2 ckpt.open 1 12 one end\n2 ckpt.create 1 12 a 20 end
+4 leave 4\n4 leave 5\n10 partition 1,2/3,4,5 24\n19 ckpt.overwrite 1 12 a 1 20\n22 start 4\n24 start 5
+36 use 2 14 ckpt\n36 ckpt.open 2 14 one end\n36 ckpt.read 2 14 a
+"""
+    answers = [one for one in play(plan, expect_three_votes).records if isinstance(one, Answered)]
+    assert answers[-1].result[0].startswith(b"message 2")
 
 
 def without(keys, prefix):

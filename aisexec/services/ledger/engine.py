@@ -195,9 +195,8 @@ class Ledger(OwnRecord):
         """The seconds for which a term without this node certainly waits for it."""
         if self._is_leaving:
             return 0.0
-        if self.is_two_node:
-            return inf if Use.DURABLE in self._kept_uses else 0.0
-        return self.lease
+        # If `two_node` is new and unconfirmed, rule VOTERS makes the term blind.
+        return inf if self.is_two_node else self.lease
 
     @property
     def _has_new_voters(self) -> bool:

@@ -11,6 +11,7 @@ from aisexec.services.ledger import codec
 from aisexec.services.ledger.control import Control
 from aisexec.services.ledger.messages import (
     LEVEL,
+    UNLISTED,
     Policy,
     Record,
     Use,
@@ -18,8 +19,7 @@ from aisexec.services.ledger.messages import (
 from aisexec.services.ledger.term import (
     cautious_voters,
 )
-from aisexec.services.ledger.voters import most_cautious, voters
-from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY
+from aisexec.services.ledger.voters import current_voters, most_cautious, voters
 
 DEVICE_TIMEOUT_KEY: Final = "quorum.device.timeout"
 
@@ -31,9 +31,8 @@ class OwnRecord(Control):
         unleased = self._two_node_uses | (Use.SERVICES if self._wants_unleased else Use.NONE)
         unleased |= Use.LOCKS if self.is_only_node else Use.NONE
         lease_ms = ceil(1000 * configured_lease(self.context))
-        own = voters(self.context)
-        needed = min(own.needed, self.context.map.number(LOWERED_QUORUM_KEY, 0) or own.needed)
-        record = Record(lease_ms, unleased, needed, LEVEL, voters_digest=own.digest)
+        needed, digest = current_voters(self.context).needed, voters(self.context).digest
+        record = Record(lease_ms, unleased, needed, LEVEL, voters_digest=digest)
         record = record._replace(policy=self._configured_policy())
         record = record._replace(tie_digest=self._tie.digest, device_ms=self._device_timeout_ms())
         return record._replace(stop_ms=self._stop_ms, reset_ms=self._reset_ms, stop_digest=self._stop_digest)
@@ -67,10 +66,12 @@ class OwnRecord(Control):
 
     def _are_enough_disks(self, disks: Set[int]) -> bool:
         """Rule COVER: return True if no partition can have quorum without one of these members."""
-        term = self.memory.term
-        if term is not None and not term.absences and voters(self.context).nodes <= term.members:
-            return all(map(self._will_know, term.members - disks)) or self._covers(disks)
-        return self._covers(disks)
+        term, own = self.memory.term, voters(self.context)
+        if term is None or term.absences.keys() & {UNLISTED, *own.nodes}:
+            return self._covers(disks)
+        # Nodes that a reload has added since have no record, so they must be unable to take over by time.
+        are_added_harmless = own.nodes <= term.members or own.two_node or own.covers(term.members)
+        return (are_added_harmless and all(map(self._will_know, term.members - disks))) or self._covers(disks)
 
     def _covers(self, nodes: Set[int]) -> bool:
         term = self.memory.term
