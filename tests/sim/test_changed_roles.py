@@ -474,6 +474,19 @@ def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, aft
     assert [len(one.nodes) for one in confirmed] == [after]
 
 
+def test_pair_does_not_wait_for_the_third_node_that_it_has_removed():
+    waits = []
+
+    def prepare(network):
+        define((1, 2, 3), PROGRAM, 1, hosts=(1, 2))(network)
+        for node in network.nodes.values():
+            network.at(10, partial(setattr, node, "options", listing(node.options, 2)))
+        network.at(19, lambda: waits.extend(ledger_of(network, 2).waiting_for(Use.SERVICES)))
+
+    play(f"{THREE}heal 20\n{STARTED}3 unplug 3\n11 reload 1\n13 unplug 1\n", prepare)
+    assert [wait.split()[0] for wait in waits] == ["node1"]
+
+
 def expect_three_votes(network):
     node = network.nodes[1]
 

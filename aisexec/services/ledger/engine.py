@@ -195,7 +195,7 @@ class Ledger(OwnRecord):
         """The seconds for which a term without this node certainly waits for it."""
         if self._is_leaving:
             return 0.0
-        # If `two_node` is new and unconfirmed, rule VOTERS makes the term blind.
+        # If the peer may have other voters, rule VOTERS or SUCCESSION makes the term blind.
         return inf if self.is_two_node else self.lease
 
     @property

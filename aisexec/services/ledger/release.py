@@ -48,7 +48,8 @@ class ReleaseRules(LedgerState):
         if nodeid == UNLISTED:
             return False
         record = self._leases.records.get(nodeid, Record())
-        if record.lost_with or use in record.unleased | self._two_node_uses:
+        assumed = self._two_node_uses if self._is_peer(nodeid) else Use.NONE
+        if record.lost_with or use in record.unleased | assumed:
             return True
         if not self._is_fence_required(nodeid):
             return False
@@ -62,9 +63,14 @@ class ReleaseRules(LedgerState):
             return self._policy.hosts_services(nodeid) and not (will_reset or self._is_reset_certain(nodeid))
         return use is Use.LOCKS and self.fencing.config.has_device(nodeid)
 
+    def _is_peer(self, nodeid: int) -> bool:
+        """Return True for the other node of `two_node`, but not for a third node that has been removed."""
+        addresses = self.context.options.addresses
+        return self.is_two_node and (nodeid in addresses or len(addresses) < 2)
+
     def _keeps_quorum(self, nodeid: int) -> bool:
         """Return True if a lost node has `two_node`, so that it goes on renewing its lease."""
-        return self.is_two_node or Use.DURABLE in self._leases.records.get(nodeid, Record()).unleased
+        return self._is_peer(nodeid) or Use.DURABLE in self._leases.records.get(nodeid, Record()).unleased
 
     def _is_fence_required(self, nodeid: int) -> bool:
         """Return True if this node, another member or the absent node itself requires fencing."""
