@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import shutil
 import subprocess
@@ -52,13 +53,22 @@ class Server:
         print(f"$ {shlex.join(map(str, words))}\n{err}{out}")
         return subprocess.CompletedProcess(words, program.returncode, out, err)
 
+    def _decided(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
+        """Run aisctl, and repeat it when it says so: a new ring follows each change of the nodelist."""
+
+        def attempt() -> subprocess.CompletedProcess[str] | None:
+            done = self.run(AISCTL, *words)
+            return None if re.search("changed during the check|change is in progress", done.stderr) else done
+
+        return wait_until(attempt, 2 * TIMEOUT, self.node.output)
+
     def aisctl(self, *words: str | Path) -> Any:
-        done = self.run(AISCTL, *words, "--json")
+        done = self._decided(*words, "--json")
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
     def refusal(self, *words: str | Path) -> str:
-        done = self.run(AISCTL, *words)
+        done = self._decided(*words)
         assert done.returncode != 0
         return done.stderr
 
