@@ -17,7 +17,7 @@ import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
-from typing import Final
+from typing import Any, Final
 
 from aisexec_ipc import deadline
 from aisexec_ipc._ring import Ring, RingError
@@ -70,7 +70,7 @@ class Connection:
         self._rings = rings
         self._call_lock = waiter.lock()
         self._send_lock = waiter.lock()
-        self._event_lock = waiter.lock()
+        self._event_lock: Any = waiter.lock()
         self._state_lock = waiter.lock()
         self._users = 0
         self._closed = False
@@ -233,9 +233,18 @@ class Connection:
             return self._read_event()
 
     def acknowledge(self) -> None:
-        """Read the notification bytes of handled events, so that only new events make the socket readable."""
-        with _Use(self), self._event_lock:
-            self._receive_bytes()
+        """Read the notification bytes of handled events, so that only new events make the socket readable.
+
+        This waits for no lock, because the garbage collector may call it while this thread holds one.  The
+        next wait for an event reads what is left.
+        """
+        self.check_usable()
+        if self._event_lock.acquire(blocking=False):
+            try:
+                with _Use(self):
+                    self._receive_bytes()
+            finally:
+                self._event_lock.release()
 
     def wait_event(self, timeout: float | None) -> bool:
         """Wait up to `timeout` seconds (None: indefinitely) for an event.  Return False on timeout.
@@ -297,8 +306,8 @@ class Connection:
         with self._state_lock:
             if self._closed:
                 return
-            self._hung_up = self._is_gone()
             self._closed = True
+            self._hung_up = self._is_gone()
             idle = self._users == 0
             # This wakes polling threads.  The descriptor stays open until its last user has finished.
             with contextlib.suppress(OSError):

@@ -7,6 +7,7 @@ import errno
 import sys
 import time
 import warnings
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from types import GenericAlias, TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -88,6 +89,7 @@ class ServiceHandle(Generic[E]):
     ) -> None:
         self.retry_for = retry_for
         self._async_waiting = False
+        self._abandoned_iterations: deque[Callable[[], None]] = deque()
         self._directory = socket_directory()
         """Further connections of this handle must reach the same daemon."""
         self._connection = self._connect(service, connect_timeout, waiter)

@@ -8,12 +8,14 @@ import queue
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 
 import libais
+from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
 from aisexec_ipc.addresses import using_directory
-from libais import ckpt, clm, cpg, evt, lck, msg, quorum
+from libais import ckpt, clm, cmap, cpg, evt, lck, msg, quorum
 from libais.errors import TimedOutError
 from libais.limits import IDLE_LOCK_NAMES_MAX
 from tests.harness.wait import wait_until
@@ -337,3 +339,28 @@ def test_calls_without_quorum_time_out_and_say_so(patient):
         handle.retry_for = TIMEOUT
         assert (settings["speed"], mapping["speed"]) == (b"3", b"3")
         cluster.lock("free", TIMEOUT).release()
+
+
+@pytest.mark.parametrize("service", ["ckpt", "cmap"])
+def test_dropping_an_iterator_over_a_mapping_does_not_wait_for_the_daemon(node, service):
+    """The garbage collector may drop it in an event loop, while the daemon has no quorum."""
+    with {"ckpt": ckpt, "cmap": cmap}[service].Handle() as handle:
+        mapping = handle.mapping({"ckpt": "dropped", "cmap": "runtime."}[service])
+        if service == "ckpt":
+            mapping.update(one=b"1", two=b"2")
+        keys = iter(mapping)
+        first = next(keys)
+        with mock.patch.object(handle._connection, "call", side_effect=AssertionError("it has waited")):
+            keys.close()
+        # The daemon limits the open iterations of a connection, so the next one must release the last.
+        assert {next(iter(mapping)) for _ in range(CMAP_ITERATIONS_PER_CLIENT_MAX + 1)} == {first}
+
+
+def test_dropping_an_iterator_over_events_inside_a_call_does_not_deadlock(node):
+    with cpg.Handle() as handle:
+        handle.join("dropped")
+        events = handle.events(TIMEOUT)
+        next(events)
+        with handle._connection._event_lock:
+            events.close()
+        assert not handle._connection.wait_event(0.0)
