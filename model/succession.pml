@@ -8,7 +8,9 @@
  *
  * Options:  -DRINGS=n (the number of rings after the first)
  *           -DFAULTS=n (the number of restarts)
- *           -DWITHOUT=SUCCESSION (remove the rule)
+ *           -DBY_HAND (an operator lowers the expected votes of a majority instead; other nodes learn of that
+ *           only from the records on their disks)
+ *           -DWITHOUT=RULE (remove that rule)
  */
 
 #ifndef WITHOUT
@@ -17,6 +19,7 @@
 #define RULE(n) (WITHOUT != n)
 
 #define SUCCESSION 1  /* If others may have continued the members' newest term, all absent nodes need proof. */
+#define LOWERED    2  /* A lowered quorum counts only once enough disks have stored it. */
 
 #define N 5
 #define NODES 31
@@ -40,7 +43,13 @@ byte acting = NODES;      /* the nodes whose ring is intact and may grant */
 byte last_members[N];     /* in memory: the members of its last term without a rival; 0 after a restart */
 byte last_seq[N];
 
-hidden byte a, off, newest, highest, is_rivalled, others;
+#ifdef BY_HAND
+byte recorded[N];         /* the nodes that have a lowered quorum, according to each disk */
+byte agreed;              /* the nodes whose lowered quorum has been on disks that cover */
+#define IS_LOWERED(i) (expected[i] < 4)
+#endif
+
+hidden byte lowered, a, off, newest, highest, is_rivalled, others;
 
 inline break_rings(set) {
     EACH(a, NODES) if :: ring[a] & (set) -> ring[a] = 0; acting = acting & ~BIT(a) :: else fi END
@@ -66,17 +75,47 @@ inline begin_term(set) {
         :: else
         fi
     END;
+#ifdef BY_HAND
+    lowered = 0;
+    EACH(a, set) lowered = lowered | (recorded[a] & ~(set)) | (IS_LOWERED(a) -> BIT(a) : 0) END;
+    /* A ring that knows of no lowered quorum expects no rival. */
+    if :: !lowered && is_rivalled -> assert(!acting); acting = set :: else fi;
+#endif
     if :: !is_rivalled -> act(set) :: else fi
 }
+
+#ifdef BY_HAND
+#define HAS_QUORUM(set, votes) (2 * COUNT(set) > (votes))
+#define IS_AGREED(set)         (!RULE(LOWERED) || 2 * COUNT(set) > N || agreed & (set))
+#define MAY_LOWER(i)           (COUNT(ring[i]) > 2)
+#define NOTE_HIGHER(i)         agreed = agreed & ~(expected[i] > 3 -> BIT(i) : 0)
+#define STORE(i)               :: d_step { ring[i] && HAS(quorate, i) && IS_AGREED(ring[i]) -> store(i) }
+
+/* A disk records the members' quorum, and a member counts the disks that have its own. */
+inline store(i) {
+    EACH(a, ring[i]) recorded[i] = recorded[i] & ~BIT(a) | (IS_LOWERED(a) -> BIT(a) : 0) END;
+    EACH(a, ring[i])
+        others = 0;
+        EACH(off, ring[i]) others = others + HAS(recorded[off], a) END;
+        agreed = agreed | (others > 2 && IS_LOWERED(a) -> BIT(a) : 0)
+    END
+}
+#else
+#define HAS_QUORUM(set, votes) (2 * COUNT(set) >= (votes))
+#define IS_AGREED(set)         true
+#define MAY_LOWER(i)           true
+#define NOTE_HIGHER(i)         skip
+#define STORE(i)
+#endif
 
 inline form_ring(set) {
     rings++; break_rings(set); highest = 0;
     /* The members that have quorum pass on their expected votes. */
     EACH(a, (set) & quorate) highest = MAX(highest, expected[a]) END;
     highest = (highest -> MAX(highest, COUNT(set)) : N);
-    EACH(a, set) ring[a] = set; expected[a] = highest END;
+    EACH(a, set) ring[a] = set; expected[a] = highest; NOTE_HIGHER(a) END;
     if
-    :: 2 * COUNT(set) >= highest -> quorate = quorate | (set); begin_term(set)
+    :: HAS_QUORUM(set, highest) -> quorate = quorate | (set); if :: IS_AGREED(set) -> begin_term(set) :: else fi
     :: else -> quorate = quorate & ~(set)
     fi
 }
@@ -88,7 +127,7 @@ inline lower_expected_votes(i) {
 /* This also stands for a node that gets `BeginTerm` while its ring breaks, and so forgets its predecessor. */
 inline restart_daemon(i) {
     break_rings(BIT(i));
-    quorate = quorate & ~BIT(i); expected[i] = N; last_members[i] = 0; last_seq[i] = 0
+    quorate = quorate & ~BIT(i); expected[i] = N; last_members[i] = 0; last_seq[i] = 0; NOTE_HIGHER(i)
 }
 
 /* All absent nodes are confirmed off at the same time. They forget their terms, and may start again later. */
@@ -102,8 +141,9 @@ inline confirm_off(i) {
 #define FOUR(set) RING(set) RING(set + 1) RING(set + 2) RING(set + 3)
 
 #define NODE(i) \
-    :: d_step { ring[i] && HAS(quorate, i) -> lower_expected_votes(i) } \
-    :: d_step { ring[i] && HAS(quorate & ~acting, i) -> confirm_off(i) } \
+    :: d_step { ring[i] && HAS(quorate, i) && MAY_LOWER(i) -> lower_expected_votes(i) } \
+    STORE(i) \
+    :: d_step { ring[i] && HAS(quorate & ~acting, i) && IS_AGREED(ring[i]) -> confirm_off(i) } \
     :: d_step { rings < RINGS && faults < FAULTS -> faults++; restart_daemon(i) }
 
 active proctype cluster() {

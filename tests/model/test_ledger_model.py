@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ TABLES = MODEL.with_name("tables.pml")
 DISK = MODEL.with_name("disk.pml")
 REVERTED = MODEL.with_name("reverted.pml")
 SPLIT = MODEL.with_name("split.pml")
+VOTERS = MODEL.with_name("voters.pml")
 SUCCESSION = MODEL.with_name("succession.pml")
 
 pytestmark = [
@@ -146,3 +148,26 @@ def test_one_partition_acts_with_last_man_standing(tmp_path):
     assert "errors: 0" in report
     assert not re.search("Search not completed|depth too small|out of memory", report)
     assert "assertion violated" in verify("RINGS=3 FAULTS=0 WITHOUT=SUCCESSION", tmp_path, SUCCESSION)
+
+
+@pytest.mark.more
+def test_one_partition_acts_after_an_operator_has_lowered_the_quorum(tmp_path):
+    report = verify("BY_HAND RINGS=3 FAULTS=1", tmp_path, SUCCESSION)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+    assert "assertion violated" in verify("BY_HAND RINGS=3 FAULTS=0 WITHOUT=LOWERED", tmp_path, SUCCESSION)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(("first", "second"), permutations(["PLAIN", "GROWN", "WEIGHTED", "STANDING"], 2))
+def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
+    report = verify(f"RINGS=3 CHANGES=3 FIRST={first} SECOND={second}", tmp_path, VOTERS)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("rule", rules_of(VOTERS))
+def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
+    options = f"RINGS=3 CHANGES=3 FIRST=PLAIN SECOND=WEIGHTED WITHOUT={rule}"
+    assert "assertion violated" in verify(options, tmp_path, VOTERS)
