@@ -319,6 +319,7 @@ def test_reload_of_the_votes_that_only_one_side_applies_needs_proof(monkeypatch)
     plan += "6.5 partition 1/2,3 13.5\n8 reload 1\n"
     assert not runs_twice(plan, prepare)
     monkeypatch.setattr(Ledger, "_has_new_voters", False)
+    monkeypatch.setattr(Ledger, "_may_have_new_voters", lambda self, is_first: False)
     monkeypatch.setattr(VoterSet, "weights_of", lambda self, nodes: 0)
     assert runs_twice(plan, prepare)
 
@@ -466,7 +467,7 @@ def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, aft
         for node in network.nodes.values():
             network.at(7, partial(setattr, node, "options", listing(node.options, after)))
             node.options = listing(node.options, before)
-        network.at(9, lambda: confirmed.append(ledger_of(network, 1)._leases.confirmed_by))
+        network.at(9, lambda: confirmed.append(ledger_of(network, 1)._leases.agreed.confirmed))
 
     steps = "".join(f"0 start {one}\n" for one in range(1, before + 1))
     steps += f"5 leave {before}\n" * (after < before)

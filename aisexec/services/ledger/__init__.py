@@ -4,6 +4,7 @@ Locks, AMF and durable state have no rules of their own for this. docs/internals
 and model/ledger.pml checks them.
 
     voters      the votes of a configuration, and when a set of voters covers
+    agreed_voters  the voters and the quorum that other partitions may be counting on
     messages    what nodes tell each other, and what they store
     codec       the encodings of the messages and of the ledger file
     term        `begin_term`: what a new quorate partition knows

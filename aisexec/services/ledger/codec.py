@@ -51,7 +51,7 @@ class Function(IntEnum):
     FAILED_STOP = 6
 
 
-_HELLO: Final = struct.Struct("<4Q2H9I")
+_HELLO: Final = struct.Struct("<4Q2H10I")
 _NODE: Final = struct.Struct("<I")
 _VOTES: Final = struct.Struct("<2I")
 _RECORD: Final = struct.Struct("<3I2H9I")
@@ -89,7 +89,8 @@ def encode_hello(hello: Hello) -> bytes:
     bits |= _HAS_COMPLETE_TABLES * hello.has_complete_tables | _KEPT_DEVICE_VOTE * hello.kept_device_vote
     bits |= _IS_TWO_NODE * voters.two_node | _RUNS_NO_SERVICES * hello.runs_no_services
     bits |= _HAS_NEW_VOTERS * hello.has_new_voters
-    totals = (min(votes, _U32_MAX) for votes in (voters.expected, voters.needed, voters.device))
+    sums = voters.expected, voters.needed, voters.device, hello.lowest_quorum
+    totals = (min(votes, _U32_MAX) for votes in sums)
     rings = hello.ring_seq, *hello.last_term, last_ring.seq
     parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, last_ring.weights, *counts)]
     parts += map(_NODE.pack, sorted(hello.escorts))
@@ -108,7 +109,7 @@ def decode_hello(data: bytes) -> Hello:
     """Decode a hello, ignoring any bytes that a later release appends. Raise AnomalyError if it is invalid.
     """
     ring_seq, term_seq, term_time, last_seq, bits, *numbers = _HELLO.unpack_from(data, EXEC_HEADER.size)
-    stopping_ms, expected, needed_votes, device, weights, *counts = numbers
+    stopping_ms, expected, needed_votes, device, lowest_quorum, weights, *counts = numbers
     offset, lists = HELLO_SIZE, []
     for count, layout in zip(counts, (_NODE, _RECORD, _ABSENCE, _VOTES, _NODE), strict=True):
         end = offset + count * layout.size
@@ -135,6 +136,7 @@ def decode_hello(data: bytes) -> Hello:
         LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members), weights),
         bool(bits & _RUNS_NO_SERVICES),
         bool(bits & _HAS_NEW_VOTERS),
+        lowest_quorum,
     )
 
 
@@ -200,13 +202,15 @@ def decode(function: Function, data: bytes) -> TermMessage:
 
 def encode_file(ledger: LedgerFile) -> bytes:
     """Return the contents of the ledger file."""
-    saved = {
+    saved: dict[str, object] = {
         "format": FILE_FORMAT,
         "new_disk": ledger.has_new_disk,
         "relied": None if ledger.relied is None else _record_to_json(ledger.relied),
         "confirmed_by": None if ledger.confirmed_by is None else ledger.confirmed_by._asdict(),
         "nodes": {str(nodeid): _record_to_json(record) for nodeid, record in sorted(ledger.records.items())},
     }
+    if ledger.promised:
+        saved["promised"] = [one._asdict() for one in ledger.promised]
     return json.dumps(saved).encode() + b"\n"
 
 
@@ -231,7 +235,8 @@ def decode_file(content: bytes) -> LedgerFile:
             raise ValueError(f"it lists more than {NODES_MAX} nodes")
         relied = None if saved["relied"] is None else _record_from_json(saved["relied"])
         confirmed_by = None if saved["confirmed_by"] is None else _voters_from_json(saved["confirmed_by"])
-        return LedgerFile(records, relied, bool(saved["new_disk"]), confirmed_by)
+        promised = tuple(map(_voters_from_json, saved.get("promised", ())))
+        return LedgerFile(records, relied, bool(saved["new_disk"]), confirmed_by, promised)
     except (LookupError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None
 

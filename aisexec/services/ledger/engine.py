@@ -57,11 +57,14 @@ from aisexec.services.votequorum.counting import (
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
+RELOADING_KEY: Final = "config.reload_in_progress"
+
 _SETTINGS: Final = (
     TWO_NODE_KEY, "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(),
     "amf.fence", "amf.fence_required", MASTER_WINS_KEY, DEVICE_TIMEOUT_KEY, LOWERED_QUORUM_KEY,
+    FORCED_RING_KEY, RELOADING_KEY,
 )  # fmt: skip
-"""The cmap keys on which this node's record depends."""
+"""The cmap keys on which this node's record depends. Votequorum changes some at the very end of a reload."""
 
 
 class Ledger(OwnRecord):
@@ -134,8 +137,12 @@ class Ledger(OwnRecord):
         self.context.call_later(0.0, self.update)  # the subscribers have not seen the reload yet
 
     def _on_key_changed(self, change: Change) -> None:
-        if not self.context.map.number("config.reload_in_progress"):
+        if not self.context.map.number(RELOADING_KEY):
             self._on_settings_changed()
+            configured = voters(self.context)
+            if self._has_lowered_votes and configured.of(self._members) < configured.needed:
+                self._leases.agreed.needed = self._leases.wanted.needed  # the operator vouches for it
+                self._on_majority_changed(change)
             self.update()
 
     def _on_majority_changed(self, change: Change) -> None:
@@ -174,11 +181,11 @@ class Ledger(OwnRecord):
         if context.nodeid != min(self.members, default=None):
             return
         may_act = context.quorate and not (self._is_tie_disputed or self._lacks_own_vote)
+        may_act = may_act and not self._lacks_agreed_quorum
         if may_act and self._proposed is None:
             begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
-            is_set_here = context.map.number(FORCED_RING_KEY) == self._ring_seq
-            is_lowered = is_set_here and bool(context.map.number(LOWERED_QUORUM_KEY))
-            begin = begin._replace(has_new_voters=self._has_new_voters, has_lowered_votes=is_lowered)
+            has_new_voters = self._has_new_voters or self._may_have_new_voters(is_first=is_first)
+            begin = begin._replace(has_new_voters=has_new_voters, has_lowered_votes=self._has_lowered_votes)
             self._proposed = begin.term
             self._send(begin)
         elif not may_act and (is_first or self._proposed is not None):
@@ -201,8 +208,19 @@ class Ledger(OwnRecord):
     @property
     def _has_new_voters(self) -> bool:
         """Rule VOTERS: True if absent nodes may have missed a change of the voters, and have quorum still."""
-        old = self._leases.confirmed_by
-        return old is not None and old != voters(self.context) and not old.may_be_changed_by(self._members)
+        return not self._leases.agreed.may_be_changed_by(self._members, voters(self.context))
+
+    def _may_have_new_voters(self, *, is_first: bool) -> bool:
+        """The same for other members, if quorum may have come from a change since their hellos."""
+        current, exchanged = voters(self.context), {hello.voters for hello in self._hellos.values()}
+        if is_first and self._hellos[self.context.nodeid].voters == current:
+            return False
+        return not all(one.may_be_changed_by(self._members) for one in exchanged - {current})
+
+    @property
+    def _has_lowered_votes(self) -> bool:
+        keys = self.context.map
+        return keys.number(FORCED_RING_KEY) == self._ring_seq and bool(keys.number(LOWERED_QUORUM_KEY))
 
     def _end_term(self) -> None:
         self._proposed = None
@@ -371,6 +389,7 @@ class Ledger(OwnRecord):
             memory.last_ring,
             self._policy.runs_no_services(),
             self._has_new_voters,
+            leases.agreed.lowest_quorum,
         )
 
     @property
@@ -416,7 +435,14 @@ class Ledger(OwnRecord):
         self._aisexec_members = self.context.aisexec_members
         self._answers = None
         self._coordinate(is_first=True)
-        if self.context.quorate and self._is_tie_disputed:
+        if self.context.quorate and self._lacks_agreed_quorum:
+            self.context.log(
+                LOG_NOTICE,
+                "This partition runs no services and grants no locks, because too few nodes have stored its"
+                " lowered quorum. If the absent nodes are off, lower the expected votes again with"
+                " corosync-quorumtool -e",
+            )
+        elif self.context.quorate and self._is_tie_disputed:
             self.context.log(
                 LOG_NOTICE,
                 "This half of the cluster runs no services and grants no locks, because a member has"

@@ -25,6 +25,8 @@ class Explanations(ReleaseRules):
         if self.term is None:
             if not self.context.quorate or self.is_deciding:
                 return ["quorum"]
+            if self._lacks_agreed_quorum:
+                return ["a majority or `corosync-quorumtool -e`, as too few disks have the lowered quorum"]
             if self._is_tie_disputed:
                 return ["a majority, because the other half may win the tie, too"]
             if self.context.map.number(MASTER_WINS_KEY):

@@ -14,6 +14,7 @@ from typing import Final
 from aisexec.services.base import Context
 from aisexec.services.lease_length import UNCONFIRMED_MAX_MS
 from aisexec.services.ledger import codec
+from aisexec.services.ledger.agreed_voters import AgreedVoters
 from aisexec.services.ledger.messages import (
     AnnounceLease,
     LedgerFile,
@@ -134,8 +135,7 @@ class Leases:
         self.wanted = Record()
         self.relied: Record | None = None
         """Invariant: the disks that have recorded at least this cover. None if nothing is confirmed yet."""
-        self.confirmed_by: VoterSet | None = None
-        """The voters of the last confirmation. None before the first, as after an upgrade from 1.3.4."""
+        self.agreed = AgreedVoters()
         self._voters = VoterSet((), 0, 0)
         self.lease_ms = 0
         """The length of this node's lease."""
@@ -163,7 +163,7 @@ class Leases:
             stored.relied,
             stored.has_new_disk,
         )
-        self.confirmed_by = stored.confirmed_by
+        self.agreed = AgreedVoters(stored.confirmed_by, stored.promised)
         new_file = Record(disk=1 + self._context.wall_time // 1000 % (2**32 - 1))
         self.wanted = self.records.get(self._context.nodeid, new_file)
         return self.wanted
@@ -177,6 +177,7 @@ class Leases:
         is_lower |= wanted.stop_digest != before.stop_digest or wanted.tie_digest != before.tie_digest
         is_lower |= wanted.needed > before.needed > 0 or wanted.device_ms < before.device_ms
         self.wanted = wanted._replace(disk=before.disk, version=(before.version + is_lower) % 2**32)
+        self.agreed.needed = max(self.agreed.needed, wanted.needed)
         longest_used = (self.relied or before).lease_ms  # an unconfirmed lease is at most the wanted one
         # Lock clients learn of a lease only when they next ask. AMF reports when its guard has one.
         unleased = before.unleased & ~wanted.unleased & Use.LOCKS
@@ -192,7 +193,7 @@ class Leases:
         if before != self._voters:
             self._numbers.pop(self._context.nodeid, None)  # the members acknowledged before they knew
             self._announced = None
-        if self.relied is not None and self._voters != self.confirmed_by:
+        if self.relied is not None and self._voters != self.agreed.confirmed:
             self._remember_longer_lease(Record(self.relied.lease_ms))
             self.relied = None
 
@@ -232,7 +233,8 @@ class Leases:
         else:
             relied = relied._replace(lease_ms=max(relied.lease_ms, self._given_up.lease_ms))
         records = {**self.records, here: own}
-        self._disk.store(LedgerFile(records, relied, self.has_new_disk, self.confirmed_by))
+        agreed = self.agreed
+        self._disk.store(LedgerFile(records, relied, self.has_new_disk, agreed.confirmed, agreed.promised))
         most = reduce(Record.join, self._disk.may_rely_on, wanted.join(self._given_up))
         # A version that is not on the disk yet could be used again, with other contents, after a crash.
         version = self._disk.stored.records.get(here, Record()).version
@@ -240,11 +242,16 @@ class Leases:
             lease_ms=most.lease_ms, unleased=most.unleased, version=version
         )
         self.lease_ms, self.unleased = self._usable_lease()
-        lacks = self.relied != _at_most(wanted, wanted) and here not in self._numbers and not self._in_flight
+        lacks = self._lacks_confirmation and here not in self._numbers and not self._in_flight
         if self._term is not None and (record != self._announced or lacks):
             self._announced = record
             self._in_flight += 1
             self._send(AnnounceLease(self._term, record))
+
+    @property
+    def _lacks_confirmation(self) -> bool:
+        wanted = self.wanted
+        return self.relied != _at_most(wanted, wanted) or self.agreed.needed != wanted.needed
 
     def _usable_lease(self) -> tuple[int, Use]:
         """Return the length of this node's lease, and what it keeps without one.
@@ -267,11 +274,14 @@ class Leases:
     def _extend_lease(self) -> None:
         """Rely on this node's latest announcement once it is confirmed."""
         here = self._context.nodeid
-        is_delivered = self._term is not None and here in self._numbers
-        is_confirmed = is_delivered and self.is_confirmed(here) and self._are_voters_shared()
-        if is_confirmed and self._announced is not None:
+        if self._term is None or self._announced is None or here not in self._numbers or self._in_flight:
+            return
+        disks = self._disks_with(here)
+        if here in disks and self._voters.covers(disks):  # rule LOWERED: by the configured quorum
+            self.agreed.needed = max(self._announced.needed, self.wanted.needed)
+        if self.is_confirmed(here) and self._are_voters_shared(disks):
             self.relied = _at_most(self._announced, self.wanted)
-            self.confirmed_by = self._voters
+            self.agreed.confirm(self._voters)
 
     def is_confirmed(self, nodeid: int) -> bool:
         """Return False while a member's last announcement is not on its own disk and on enough others."""
@@ -285,14 +295,14 @@ class Leases:
     def _disks_with(self, nodeid: int) -> set[int]:
         return {one for one, ack in self._stored_by.items() if ack.announcements >= self._numbers[nodeid]}
 
-    def _are_voters_shared(self) -> bool:
+    def _are_voters_shared(self, disks: Set[int]) -> bool:
         """Rule VOTERS: return False if the voters are new, and too few nodes have changed to them."""
-        old, new = self.confirmed_by, self._voters
-        if old is None or old == new:
+        new = self._voters
+        if not self.agreed.other_than(new):
             return True
-        disks = self._disks_with(self._context.nodeid)
         changed = {one for one in disks if self._stored_by[one].voters_digest == new.digest}
-        return self._are_enough(changed) and (new.nodes <= changed or old.may_be_changed_by(changed))
+        may_change = new.nodes <= changed or self.agreed.may_be_changed_by(changed, new)
+        return may_change and self._are_enough(changed)
 
     def on_announce_lease(self, sender: int, message: AnnounceLease) -> None:
         """Record a member's announcement, and acknowledge it once it is on disk."""
@@ -301,13 +311,14 @@ class Leases:
             self.records[sender] = message.record
         elif self._in_flight:
             self._in_flight -= 1
+        self.agreed.promise(self._voters)
         self._update()
         self._acknowledge_soon()
 
     def on_stored(self, sender: int, message: Stored) -> None:
         """Count a member's disk towards this node's announcement."""
         self._stored_by[sender] = message
-        if self.relied != _at_most(self.wanted, self.wanted):
+        if self._lacks_confirmation:
             self._update()
 
     def _on_disk_stored(self) -> None:
@@ -321,9 +332,11 @@ class Leases:
 
     def _acknowledge(self) -> None:
         self._ack_timer = None
-        if self._term is not None and self._disk.is_synced and self._delivered > self._acknowledged:
+        # Rule PROMISE. New voters are promised once this node's own announcement of them is delivered.
+        is_stored = self._disk.is_synced and self.agreed.has_promised(self._voters)
+        if self._term is not None and is_stored and self._delivered > self._acknowledged:
             self._acknowledged = self._delivered
-            self._send(Stored(self._term, self._delivered, voters(self._context).digest))
+            self._send(Stored(self._term, self._delivered, self._voters.digest))
 
 
 def _at_most(record: Record, limit: Record) -> Record:

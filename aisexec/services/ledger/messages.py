@@ -198,6 +198,8 @@ class Hello(NamedTuple):
     """True if the member knows that no service runs on it."""
     has_new_voters: bool = False
     """True if its voters have changed, and absent nodes may still have quorum by the old ones."""
+    lowest_quorum: int = 0
+    """The fewest votes that it may count as quorum (rule LOWERED), or zero if that is unknown."""
 
 
 class BeginTerm(NamedTuple):
@@ -264,3 +266,5 @@ class LedgerFile(NamedTuple):
     has_new_disk: bool = False
     confirmed_by: VoterSet | None = None
     """The voters among which the node's last record was confirmed, or None if none ever was."""
+    promised: tuple[VoterSet, ...] = ()
+    """The other voters that it has acknowledged since (rule PROMISE)."""

@@ -109,7 +109,7 @@ class OwnRecord(Control):
     @property
     def can_lift_leases(self) -> bool:
         """True if the members' disks are enough to let a member run without a lease."""
-        is_changing = self._leases.confirmed_by not in (None, voters(self.context))
+        is_changing = self._leases.agreed.other_than(voters(self.context))
         return not self.has_provider or (self._are_enough_disks(self.members) and not is_changing)
 
     def set_stop_time(self, seconds: float, digest: int) -> None:

@@ -174,7 +174,7 @@ class ReleaseRules(LedgerState):
 
         After an upgrade from release 1.3.4 no record is confirmed yet, and the configuration decides.
         """
-        is_known = Use.SERVICES in self._leases.unleased or self._leases.confirmed_by is None
+        is_known = Use.SERVICES in self._leases.unleased or self._leases.agreed.confirmed is None
         is_wanted = in_maintenance or Use.SERVICES in self._two_node_uses
         return self.is_only_node or (is_wanted and is_known)
 

@@ -30,7 +30,7 @@ from aisexec.services.ledger.term import (
 )
 from aisexec.services.ledger.tie import Tie, wins_tie
 from aisexec.services.ledger.unfencing import Unfencing
-from aisexec.services.ledger.voters import is_two_node_set
+from aisexec.services.ledger.voters import is_two_node_set, most_cautious, voters
 from aisexec.services.timers import Alarm
 
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
@@ -151,6 +151,14 @@ class LedgerState(Service):
         if not self._tie.is_tied or self.memory.is_ring_intact:
             return False
         return not wins_tie(self._hellos, self._members)
+
+    @property
+    def _lacks_agreed_quorum(self) -> bool:
+        """Rule LOWERED: True if the absent nodes may have quorum without knowing that this ring can."""
+        hellos = self._hellos.values()
+        known = most_cautious([voters(self.context), *(hello.voters for hello in hellos)])
+        lowest = self._leases.agreed.lowest_quorum, *(hello.lowest_quorum for hello in hellos)
+        return known.of(self._members) + known.device < min([known.needed, *filter(None, lowest)])
 
     def has_ledger(self, nodeid: int) -> bool:
         """Return True if a node is known to announce its own record, which release 1.3.4 does not."""

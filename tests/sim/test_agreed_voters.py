@@ -1,0 +1,97 @@
+"""Voters that change back, and a lowered quorum that too few disks have stored, never give two holders."""
+
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from aisexec.icmap import u32
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Claim, LedgerFile, Use
+from aisexec.services.ledger.voters import VoterSet
+from aisexec.services.votequorum.engine import VoteQuorum
+from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice
+from tests.sim.test_outdated_knowledge import STARTED, THREE
+
+FIVE = "seed 1\nnodes 1 2 3 4 5\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 30\n"
+STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
+12 partition 1,2/3,4,5 18\n20 start 4\n20 start 5
+"""
+LOST_WRITE = "7 stall 3 7\n13 unplug 3\n19 start 3\n"
+
+
+def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover(monkeypatch):
+    plan = FIVE + LOST_WRITE + STEPS
+    assert not runs_twice(plan, expect_three_votes)
+    monkeypatch.setattr(Ledger, "_lacks_agreed_quorum", False)
+    assert runs_twice(plan, expect_three_votes)
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
+    seen = []
+
+    def prepare(network):
+        node = network.nodes[1]
+
+        def lower_again():
+            node.executive.services[VoteQuorum.id].send_expected_votes(3)
+
+        expect_three_votes(network)
+        network.at(20, lambda: seen.extend(ledger_of(network, 1).waiting_for(Use.SERVICES)))
+        network.at(21, lambda: node.process.do(lower_again))
+        network.at(29, lambda: seen.append(ledger_of(network, 1).claim(Use.SERVICES)))
+
+    steps = f"{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5\n12 unplug 3\n"
+    play(FIVE + steps + ("" if is_stored else "7 stall 3 7\n"), prepare)
+    *waits, claim = seen
+    assert ["corosync-quorumtool -e" in wait for wait in waits] == ([] if is_stored else [True])
+    assert claim is Claim.EVERYTHING
+
+
+@pytest.mark.parametrize("restarts_ring", [True, False])
+def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypatch, restarts_ring):
+    """Node 1 gives up its three votes, misses the confirmation, and takes them back when it is alone."""
+
+    def prepare(network):
+        for nodeid, node in network.nodes.items():
+            votes, plain = 3 if nodeid == 1 else 1, node.options
+            keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": votes}
+            keys = {**plain.keys, **{key: u32(value) for key, value in keys.items()}}
+            weighted = replace(plain, keys=keys, quorum=replace(plain.quorum, expected_votes=5, votes=votes))
+            node.options = weighted
+            network.at(4, partial(setattr, node, "options", plain))
+            network.at(8, partial(setattr, node, "options", plain if nodeid > 1 else weighted))
+        # Node 1 counts no acknowledgements from here on.
+        network.at(4, lambda: setattr(ledger_of(network, 1)._leases, "on_stored", lambda *_: None))
+        if restarts_ring:  # the ring breaks before a term can begin in it
+            alone = network.nodes[1]
+            network.at(10.9, lambda: setattr(ledger_of(network, 1), "_coordinate", lambda is_first: None))
+            network.at(11.1, lambda: delattr(ledger_of(network, 1), "_coordinate"))
+            network.at(11.1, lambda: alone.process.do(alone.executive._force_gather))
+
+    plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 30\n{STARTED}"
+    plan += "5 reload 1\n6 partition 1/2,3 24\n11 reload 1\n"
+    monkeypatch.setattr(VoterSet, "weights_of", lambda self, nodes: 0)  # rule WEIGHTS stops this plan, too
+    assert not runs_twice(plan, prepare)
+    monkeypatch.setattr(AgreedVoters, "promise", lambda self, current: None)
+    monkeypatch.setattr(AgreedVoters, "has_promised", lambda self, current: True)
+    assert runs_twice(plan, prepare) is restarts_ring
+    monkeypatch.setattr(Ledger, "_may_have_new_voters", lambda self, is_first: False)
+    assert runs_twice(plan, prepare)
+
+
+def test_more_promises_than_the_limit_need_all_their_nodes():
+    agreed = AgreedVoters()
+    sets = [VoterSet(((1, 1), (2, 1), (3, 1)), 3, 2, device) for device in range(PROMISED_MAX + 1)]
+    for one in sets:
+        agreed.promise(one._replace(needed=10))
+    assert len(agreed.promised) <= PROMISED_MAX
+    assert not agreed.may_be_changed_by({1, 2}, sets[-1])
+
+
+def test_promised_voters_survive_a_restart():
+    contents = LedgerFile({}, promised=(VoterSet(((1, 3), (2, 1)), 4, 3),))
+    assert codec.decode_file(codec.encode_file(contents)) == contents
