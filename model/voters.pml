@@ -7,13 +7,14 @@
  *   GROWN     nodes 0 to 3, with one vote each
  *   WEIGHTED  nodes 0 to 2, of which node 0 has three votes
  *   STANDING  as PLAIN with last_man_standing, so that any ring may have quorum
- * Leases, tables, proofs, lost disks and the quorum device are left out. A node knows only the records that
- * are on its disk.
+ * Leases, tables, proofs and the quorum device are left out. A node knows only the records that are on its
+ * disk.
  *
  * Options:  -DRINGS=n (the number of rings after the first)
  *           -DCHANGES=n (the number of reloads and restarts)
  *           -DFIRST=CONFIGURATION (the one with which the cluster starts)
  *           -DSECOND=CONFIGURATION -DTHIRD=CONFIGURATION (the others to which nodes may change)
+ *           -DLOSE (node 0 may return once with an empty disk, into a ring of all its nodes)
  *           -DWITHOUT=RULE (remove that rule)
  */
 
@@ -26,6 +27,7 @@
 #define DISPUTE 2  /* If an absent node counts other votes, the ring must succeed its newest term. */
 #define WEIGHTS 3  /* If the votes have changed since that term, only all its members succeed it. */
 #define PROMISE 4  /* Voters that a node has stored count as old ones, even if they are unconfirmed. */
+#define INHERIT 5  /* A node without confirmed voters takes those of the members that it meets as old ones. */
 
 #define UNKNOWN  0
 #define PLAIN    1
@@ -70,6 +72,8 @@ byte old_voters[N];    /* on disk: the configurations that may be in force, as a
 byte last_members[N];  /* in memory: the last ring without a rival */
 byte last_seq[N];
 byte last_weighted;
+byte unconfirmed;      /* the nodes that have never had voters confirmed on their present disk */
+bit has_lost_disk;
 
 hidden byte a, b, joined[N], nodes, is_weighted, needed, digests, is_disputed, highest, newest, kept;
 hidden byte remembering, succeeds, is_rivalled, has_quorum, changed, may_change, old;
@@ -159,6 +163,12 @@ inline break_rings(set) {
 inline form_ring(set) {
     rings++; break_rings(set);
     EACH(a, set) ring[a] = set END;
+    EACH(a, (RULE(INHERIT) -> (set) & unconfirmed : 0))
+        EACH(b, set)
+            old = (!HAS(unconfirmed, b) && old_voters[b] != BIT(CURRENT(b)) -> STANDING : CURRENT(b));
+            old_voters[a] = old_voters[a] | BIT(old)
+        END
+    END;
     count_votes(set)
 }
 
@@ -177,7 +187,7 @@ inline confirm(i) {
     may_replace_old_voters(i, changed);
     if
     :: HAS(changed, i) && COVERS(changed) && (may_change || !(NODES(CURRENT(i)) & ~changed)) ->
-        old_voters[i] = BIT(CURRENT(i))
+        old_voters[i] = BIT(CURRENT(i)); unconfirmed = unconfirmed & ~BIT(i)
     :: else
     fi
 }
@@ -197,6 +207,13 @@ inline restart_daemon(i, c) {
     last_members[i] = 0; last_seq[i] = 0; last_weighted = last_weighted & ~BIT(i)
 }
 
+inline lose_disk(c) {
+    has_lost_disk = 1; restart_daemon(0, c);
+    old_voters[0] = 0; unconfirmed = unconfirmed | 1;
+    EACH(a, ALL) STORED(0, a) = 0 END;
+    form_ring(NODES(c))
+}
+
 #define EVERYONE (NODES(FIRST) | NODES(SECOND) | NODES(THIRD))
 
 #define RING(set) :: d_step { rings < RINGS && !((set) & ~EVERYONE) -> form_ring(set); skip }
@@ -209,7 +226,8 @@ inline restart_daemon(i, c) {
 
 #define NODE(i) \
     :: d_step { HAS(in_term, i) -> store(i) } \
-    :: d_step { HAS(in_term, i) && old_voters[i] != BIT(CURRENT(i)) -> confirm(i); skip } \
+    :: d_step { HAS(in_term, i) && (old_voters[i] != BIT(CURRENT(i)) || HAS(unconfirmed, i)) -> \
+                confirm(i); skip } \
     CHANGE(i, FIRST) CHANGE(i, SECOND) CHANGE(i, THIRD)
 
 active proctype cluster() {
@@ -220,10 +238,15 @@ active proctype cluster() {
             last_members[a] = NODES(FIRST); last_seq[a] = 1;
             EACH(b, NODES(FIRST)) STORED(a, b) = 1 END
         END;
+        unconfirmed = EVERYONE & ~NODES(FIRST);
         in_term = NODES(FIRST); acting = in_term; last_weighted = (FIRST == WEIGHTED -> in_term : 0)
     }
     do
     RING(1) RING(2) RING(3) FOUR(4) FOUR(8) FOUR(12)
     NODE(0) NODE(1) NODE(2) NODE(3)
+#ifdef LOSE
+    :: d_step { changes < CHANGES && rings < RINGS && !has_lost_disk -> lose_disk(FIRST); skip }
+    :: d_step { changes < CHANGES && rings < RINGS && !has_lost_disk -> lose_disk(SECOND); skip }
+#endif
     od
 }

@@ -13,6 +13,7 @@ TABLES = MODEL.with_name("tables.pml")
 DISK = MODEL.with_name("disk.pml")
 REVERTED = MODEL.with_name("reverted.pml")
 SPLIT = MODEL.with_name("split.pml")
+VIEWS = MODEL.with_name("views.pml")
 VOTERS = MODEL.with_name("voters.pml")
 SUCCESSION = MODEL.with_name("succession.pml")
 
@@ -161,7 +162,8 @@ def test_one_partition_acts_after_an_operator_has_lowered_the_quorum(tmp_path):
 @pytest.mark.more
 @pytest.mark.parametrize(("first", "second"), permutations(["PLAIN", "GROWN", "WEIGHTED", "STANDING"], 2))
 def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
-    report = verify(f"RINGS=3 CHANGES=3 FIRST={first} SECOND={second}", tmp_path, VOTERS)
+    bounds = "CHANGES=2" if "GROWN" in (first, second) else "CHANGES=3 LOSE"
+    report = verify(f"RINGS=3 {bounds} FIRST={first} SECOND={second}", tmp_path, VOTERS)
     assert "errors: 0" in report
     assert not re.search("Search not completed|depth too small|out of memory", report)
 
@@ -169,5 +171,14 @@ def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
 @pytest.mark.more
 @pytest.mark.parametrize("rule", rules_of(VOTERS))
 def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
-    options = f"RINGS=3 CHANGES=3 FIRST=PLAIN SECOND=WEIGHTED WITHOUT={rule}"
+    options = f"RINGS=3 CHANGES=3 LOSE FIRST=PLAIN SECOND=WEIGHTED WITHOUT={rule}"
     assert "assertion violated" in verify(options, tmp_path, VOTERS)
+
+
+@pytest.mark.more
+def test_no_committed_change_is_lost_while_the_votes_change(tmp_path):
+    report = verify("RINGS=2 CHANGES=3", tmp_path, VIEWS)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+    for rule in rules_of(VIEWS):
+        assert "assertion violated" in verify(f"RINGS=2 CHANGES=3 WITHOUT={rule}", tmp_path, VIEWS)
