@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from aisexec.icmap import u32
+from aisexec.services.durable.engine import Durable
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
 from aisexec.services.ledger.engine import Ledger
@@ -37,7 +38,7 @@ def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
         node = network.nodes[1]
 
         def lower_again():
-            node.executive.services[VoteQuorum.id].send_expected_votes(3)
+            quorum_of(node).send_expected_votes(3)
 
         expect_three_votes(network)
         network.at(20, lambda: seen.extend(ledger_of(network, 1).waiting_for(Use.SERVICES)))
@@ -51,16 +52,20 @@ def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
     assert claim is Claim.EVERYTHING
 
 
+def with_three_votes_for_node_1(options, nodeid):
+    votes = 3 if nodeid == 1 else 1
+    keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": votes}
+    keys = {**options.keys, **{key: u32(value) for key, value in keys.items()}}
+    return replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=votes))
+
+
 @pytest.mark.parametrize("restarts_ring", [True, False])
 def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypatch, restarts_ring):
     """Node 1 gives up its three votes, misses the confirmation, and takes them back when it is alone."""
 
     def prepare(network):
         for nodeid, node in network.nodes.items():
-            votes, plain = 3 if nodeid == 1 else 1, node.options
-            keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": votes}
-            keys = {**plain.keys, **{key: u32(value) for key, value in keys.items()}}
-            weighted = replace(plain, keys=keys, quorum=replace(plain.quorum, expected_votes=5, votes=votes))
+            plain, weighted = node.options, with_three_votes_for_node_1(node.options, nodeid)
             node.options = weighted
             network.at(4, partial(setattr, node, "options", plain))
             network.at(8, partial(setattr, node, "options", plain if nodeid > 1 else weighted))
@@ -81,6 +86,57 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypa
     assert runs_twice(plan, prepare) is restarts_ring
     monkeypatch.setattr(Ledger, "_may_have_new_voters", lambda self, is_first: False)
     assert runs_twice(plan, prepare)
+
+
+def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it_has_joined(monkeypatch):
+    def prepare(network):
+        node = network.nodes[1]
+        network.at(3.5, partial(setattr, node, "options", with_three_votes_for_node_1(node.options, 1)))
+
+    plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 30\n{STARTED}2 leave 1\n2.5 start 1\n4 lose 1\n"
+    plan += "5 stall 2 8\n5 stall 3 8\n6 start 1\n11 partition 1/2,3 19\n"
+    plan += "12 unplug 2\n12 unplug 3\n16 start 2\n16 start 3\n"
+    assert not runs_twice(plan, prepare)
+    monkeypatch.setattr(AgreedVoters, "inherit", lambda self, hello: None)
+    assert runs_twice(plan, prepare)
+
+
+@pytest.mark.parametrize("has_slow_journals", [False, True])
+def test_node_with_raised_votes_commits_alone_only_if_the_others_know_of_them(has_slow_journals):
+    def prepare(network):
+        node = network.nodes[1]
+        network.at(5, lambda: node.process.do(partial(quorum_of(node).send_votes, 1, 3)))
+        for disk in (network.nodes[2].disk, network.nodes[3].disk) if has_slow_journals else ():
+            network.at(4.5, partial(setattr, disk, "perform", lambda steps, done: None))
+            network.at(12.5, partial(delattr, disk, "perform"))
+
+    plan = f"{THREE}timeouts token=1.0 consensus=1.2\nkeys ckpt.durable=*\nheal 30\n{STARTED}"
+    plan += "2 use 1 12 ckpt\n2 ckpt.open 1 12 one end\n2 ckpt.create 1 12 a 20 end\n10 partition 1/2,3 20\n"
+    plan += "12 unplug 2\n12 unplug 3\n19 ckpt.overwrite 1 12 a 1 20\n22 start 2\n22 start 3\n"
+    writable = []
+
+    def observe(network):
+        prepare(network)
+        for at in (20, 28):
+            network.at(at, lambda: writable.append(nodes_that_may_write(network)))
+
+    play(plan, observe)
+    assert writable == ([[], [2, 3]] if has_slow_journals else [[1], [1]])
+
+
+def quorum_of(node):
+    return node.executive.services[VoteQuorum.id]
+
+
+def nodes_that_may_write(network):
+    running = {nodeid: node for nodeid, node in network.nodes.items() if node.up}
+    return [nodeid for nodeid, node in running.items() if node.executive.services[Durable.id].is_writable]
+
+
+def test_nodes_outside_a_complete_nodelist_do_not_help_to_cover():
+    three = VoterSet(((1, 1), (2, 1), (3, 1)), 3, 2)
+    assert not three.covers({3, 4, 5})
+    assert three._replace(expected=5, needed=3).covers({3, 4, 5})
 
 
 def test_more_promises_than_the_limit_need_all_their_nodes():

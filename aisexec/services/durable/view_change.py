@@ -95,7 +95,8 @@ def decide(
     """
     views = [one.view for one in replicas.values() if one.view is not None]
     newest = max((view.number for view in views), default=None)
-    voter_sets = {e for view in views if view.number == newest for e in view.voter_sets} | set(configured)
+    recorded = {one for view in views if view.number == newest for one in view.voter_sets}
+    voter_sets = recorded | set(configured)
     if newest is None:
         return _first_view(frozenset(replicas), present, voter_sets)
     members = frozenset[int]().union(*(view.members for view in views if view.number == newest))
@@ -108,13 +109,16 @@ def decide(
     # A committed change may exist only on absent members, or on members that had begun to fetch newer state.
     ahead = {nodeid for nodeid, one in current.items() if one.position > best}
     behind = members - (with_view - ahead)
+    # Rule ABANDON: absent nodes go by the voters on their own disks, which may be any of the recorded ones.
+    others_may_resume = any(one.covers(missing | one.nodes - present) for one in recorded)
+    is_newest = any(_rules_out_newer_view(one, missing, voter_sets) for one in current.values())
     may_resume = (
         bool(sources)
-        and (not behind or not all(one.covers(behind) for one in voter_sets))
+        and (not behind or not all(one.covers(behind) for one in recorded))
         and (
             not missing
             or all(one.covers(with_view) for one in voter_sets)
-            or any(_rules_out_newer_view(one, missing, voter_sets) for one in current.values())
+            or (is_newest and not others_may_resume)
         )
     )
     if not may_resume and all(view.is_first for view in views):
@@ -184,9 +188,13 @@ def next_view(
 
 
 def renewed(view: View, members: frozenset[int], by: Iterable[VoterSet]) -> View:
-    """Return the successor of a committed view in the same ring. It drops all references to earlier views."""
+    """Return the successor of a committed view in the same ring. It drops all references to earlier views.
+
+    Rule JOINT: it drops the old voters only if `view` has all the new ones, and so both have committed those.
+    """
     number = view.number._replace(time=view.number.time + 1)
-    return View(number, members, NO_NODES, tuple(sorted(set(by))))
+    wanted, known = set(by), set(view.voter_sets)
+    return View(number, members, NO_NODES, tuple(sorted(wanted if wanted <= known else wanted | known)))
 
 
 def needs_renewal(view: View, by: Iterable[VoterSet]) -> bool:

@@ -1,4 +1,4 @@
-"""Rules VOTERS, PROMISE and LOWERED: which voters, and which quorum, other partitions may be counting on.
+"""Rules VOTERS, PROMISE, INHERIT and LOWERED: the voters and the quorum that others may be counting on.
 
 A node's own configuration says nothing about that, because a reload, a restart or `corosync-quorumtool`
 changes it in one partition only. See model/voters.pml, and option BY_HAND of model/succession.pml.
@@ -10,6 +10,7 @@ from collections.abc import Set
 from dataclasses import dataclass
 from typing import Final
 
+from aisexec.services.ledger.messages import Hello
 from aisexec.services.ledger.voters import VoterSet, most_cautious
 
 PROMISED_MAX: Final = 8
@@ -45,6 +46,18 @@ class AgreedVoters:
             if len(self.promised) >= PROMISED_MAX:
                 self.promised = (most_cautious(self.promised)._replace(needed=1),)
             self.promised += (current,)
+
+    def has_old_voters(self, current: VoterSet) -> bool:
+        """Return True if this node has had voters confirmed, and others than `current` may be in force."""
+        return self.confirmed is not None and bool(self.other_than(current))
+
+    def inherit(self, hello: Hello) -> None:
+        """Rule INHERIT: without confirmed voters of its own, a node takes each member's as old voters.
+
+        A hello does not list the member's own old voters. If it has any, a change needs all its nodes.
+        """
+        if self.confirmed is None:
+            self.promise(hello.voters._replace(needed=1) if hello.has_old_voters else hello.voters)
 
     def confirm(self, current: VoterSet) -> None:
         """Note that enough nodes have changed to these voters."""

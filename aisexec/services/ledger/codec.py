@@ -75,6 +75,7 @@ _KEPT_DEVICE_VOTE: Final = 8
 _HAS_NEW_VOTERS: Final = 16
 _IS_TWO_NODE: Final = 32
 _RUNS_NO_SERVICES: Final = 64
+_HAS_OLD_VOTERS: Final = 128
 
 
 def _with_header(function: Function, body: bytes) -> bytes:
@@ -88,7 +89,7 @@ def encode_hello(hello: Hello) -> bytes:
     bits = _HAS_NEW_DISK * hello.has_new_disk | _WINS_TIE * hello.wins_tie
     bits |= _HAS_COMPLETE_TABLES * hello.has_complete_tables | _KEPT_DEVICE_VOTE * hello.kept_device_vote
     bits |= _IS_TWO_NODE * voters.two_node | _RUNS_NO_SERVICES * hello.runs_no_services
-    bits |= _HAS_NEW_VOTERS * hello.has_new_voters
+    bits |= _HAS_NEW_VOTERS * hello.has_new_voters | _HAS_OLD_VOTERS * hello.has_old_voters
     sums = voters.expected, voters.needed, voters.device, hello.lowest_quorum
     totals = (min(votes, _U32_MAX) for votes in sums)
     rings = hello.ring_seq, *hello.last_term, last_ring.seq
@@ -137,6 +138,7 @@ def decode_hello(data: bytes) -> Hello:
         bool(bits & _RUNS_NO_SERVICES),
         bool(bits & _HAS_NEW_VOTERS),
         lowest_quorum,
+        bool(bits & _HAS_OLD_VOTERS),
     )
 
 

@@ -50,8 +50,8 @@ class Control(Explanations):
         if term is not None and all(Use.LOCKS in one for one in cleared):
             self.memory.last_ring = self._as_last_ring()
         passed = sum(time <= self.context.now for time in self._release_times())
-        failing = sorted(self._failed_stops)
-        own = self.is_unleased, self._wants_unleased, self._kept_uses, self._leases.wanted.needed
+        failing, wanted = sorted(self._failed_stops), self._leases.wanted
+        own = self.is_unleased, self._wants_unleased, self._kept_uses, wanted.needed, wanted.voters_digest
         answers = self.is_deciding, term and term.id, released, cleared, passed, own, failing
         if answers != self._answers:
             self._answers = answers

@@ -390,6 +390,7 @@ class Ledger(OwnRecord):
             self._policy.runs_no_services(),
             self._has_new_voters,
             leases.agreed.lowest_quorum,
+            leases.agreed.has_old_voters(voters(self.context)),
         )
 
     @property
@@ -413,6 +414,7 @@ class Ledger(OwnRecord):
             and not self._was_synchronised
         ):
             self._hellos[sender] = hello
+            self._leases.agreed.inherit(hello)
 
     def sync_activate(self) -> None:
         context, hellos, memory = self.context, self._hellos, self.memory

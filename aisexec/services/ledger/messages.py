@@ -200,6 +200,8 @@ class Hello(NamedTuple):
     """True if its voters have changed, and absent nodes may still have quorum by the old ones."""
     lowest_quorum: int = 0
     """The fewest votes that it may count as quorum (rule LOWERED), or zero if that is unknown."""
+    has_old_voters: bool = False
+    """True if it has confirmed or promised other voters than those that it has now (rule INHERIT)."""
 
 
 class BeginTerm(NamedTuple):

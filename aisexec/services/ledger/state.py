@@ -32,6 +32,7 @@ from aisexec.services.ledger.tie import Tie, wins_tie
 from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import is_two_node_set, most_cautious, voters
 from aisexec.services.timers import Alarm
+from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY
 
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
 
@@ -158,7 +159,10 @@ class LedgerState(Service):
         hellos = self._hellos.values()
         known = most_cautious([voters(self.context), *(hello.voters for hello in hellos)])
         lowest = self._leases.agreed.lowest_quorum, *(hello.lowest_quorum for hello in hellos)
-        return known.of(self._members) + known.device < min([known.needed, *filter(None, lowest)])
+        # Unless the quorum is lowered, a ring that has it without enough votes of its own has the device's.
+        has_device = self.memory.has_device_vote or not self.context.map.number(LOWERED_QUORUM_KEY)
+        votes = known.of(self._members) + known.device * has_device
+        return votes < min([known.needed, *filter(None, lowest)])
 
     def has_ledger(self, nodeid: int) -> bool:
         """Return True if a node is known to announce its own record, which release 1.3.4 does not."""

@@ -56,7 +56,9 @@ class VoterSet(NamedTuple):
     def covers(self, nodes: Set[int], *, with_device: bool = False) -> bool:
         """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
         """
-        return self.total - self.of(nodes) - self.device * with_device < self.needed
+        listed = self.nodes
+        unlisted = min(len(nodes - listed), self.total - self.of(listed) - self.device)  # expected ones only
+        return self.total - self.of(nodes & listed) - unlisted - self.device * with_device < self.needed
 
     def may_be_changed_by(self, nodes: Set[int]) -> bool:
         """Return True if no other nodes can have quorum among these voters, or replace them."""
