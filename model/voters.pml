@@ -7,6 +7,8 @@
  *   GROWN     nodes 0 to 3, with one vote each
  *   WEIGHTED  nodes 0 to 2, of which node 0 has three votes
  *   STANDING  as PLAIN with last_man_standing, so that any ring may have quorum
+ *   TIE_0     as GROWN, and node 0 is the tie breaker
+ *   TIE_3     as GROWN, and node 3 is the tie breaker
  * Leases, tables, proofs and the quorum device are left out. A node knows only the records that are on its
  * disk.
  *
@@ -28,12 +30,15 @@
 #define WEIGHTS 3  /* If the votes have changed since that term, only all its members succeed it. */
 #define PROMISE 4  /* Voters that a node has stored count as old ones, even if they are unconfirmed. */
 #define INHERIT 5  /* A node without confirmed voters takes those of the members that it meets as old ones. */
+#define DECIDER 6  /* Voters with another tie breaker are other voters. */
 
 #define UNKNOWN  0
 #define PLAIN    1
 #define GROWN    2
 #define WEIGHTED 3
 #define STANDING 4
+#define TIE_0    5
+#define TIE_3    6
 
 #ifndef THIRD
 #define THIRD SECOND
@@ -49,9 +54,12 @@
 #define EACH(i, set) for (i : 0 .. N - 1) { if :: !HAS(set, i) :: else ->
 #define END          fi }; skip
 
-#define NODES(c)    ((c) == GROWN -> ALL : 7)
+#define IS_TIE(c)   ((c) >= TIE_0)
+#define TIE_BREAKER(c) ((c) == TIE_0 -> BIT(0) : ((c) == TIE_3 -> BIT(3) : 0))
+#define IS_SAME(c, d)  ((c) == (d) || !RULE(DECIDER) && IS_TIE(c) && IS_TIE(d))
+#define NODES(c)    ((c) == GROWN || IS_TIE(c) -> ALL : 7)
 #define TOTAL(c)    VOTES(NODES(c), (c) == WEIGHTED)
-#define NEEDED(c)   ((c) == STANDING -> 1 : TOTAL(c) / 2 + 1)
+#define NEEDED(c)   ((c) == STANDING -> 1 : TOTAL(c) / 2 + !IS_TIE(c))
 #define VOTES(set, is_weighted) (COUNT(set) + 2 * (HAS(set, 0) && (is_weighted)))
 #define OWN_VOTES(c, set)       VOTES((set) & NODES(c), (c) == WEIGHTED)
 #define MAY_BE_CHANGED_BY(c, set) \
@@ -76,13 +84,14 @@ byte unconfirmed;      /* the nodes that have never had voters confirmed on thei
 bit has_lost_disk;
 
 hidden byte a, b, joined[N], nodes, is_weighted, needed, digests, is_disputed, highest, newest, kept;
-hidden byte remembering, succeeds, is_rivalled, has_quorum, changed, may_change, old;
+hidden byte remembering, succeeds, is_rivalled, has_quorum, changed, may_change, old, tie_breaker;
 
 #define COVERS(set) (VOTES(nodes & ~(set), is_weighted) < needed)
 
 /* `most_cautious`, `joined_records` and `cautious_voters`. */
 inline exchange(set) {
     nodes = 0; is_weighted = 0; needed = N; digests = BIT(UNKNOWN); is_disputed = 0;
+    tie_breaker = ALL;  /* stays set only if all records have the same one */
     EACH(a, set)
         nodes = nodes | NODES(CURRENT(a)); is_weighted = is_weighted || CURRENT(a) == WEIGHTED;
         digests = digests | BIT(CURRENT(a))
@@ -92,6 +101,7 @@ inline exchange(set) {
         EACH(b, set) joined[a] = MAX(joined[a], STORED(b, a)) END;
         b = VOTERS_OF(a, joined[a]);
         needed = (b -> MIN(needed, NEEDED(b)) : needed);
+        tie_breaker = (b -> tie_breaker & TIE_BREAKER(b) : tie_breaker);
         is_disputed = is_disputed || (HAS(nodes, a) && !HAS(digests, b))
     END
 }
@@ -105,7 +115,8 @@ inline is_successor(set) {
         kept = last_members[a] & remembering;
         if
         :: last_seq[a] == newest && nodes & ~(set) &&
-           (VOTES(kept, is_weighted) <= VOTES(last_members[a] & ~kept, is_weighted) ||
+           (VOTES(kept, is_weighted) + ((kept & tie_breaker) > 0) <=
+            VOTES(last_members[a] & ~kept, is_weighted) ||
             RULE(WEIGHTS) && kept != last_members[a] && HAS(last_members[a], 0) &&
             HAS(last_weighted, a) != is_weighted) -> succeeds = 0
         :: else
@@ -115,15 +126,15 @@ inline is_successor(set) {
 
 inline may_replace_old_voters(i, set) {
     may_change = 1;
-    for (old : PLAIN .. STANDING) {
+    for (old : PLAIN .. TIE_3) {
         may_change = may_change &&
-            (!HAS(old_voters[i], old) || old == CURRENT(i) || MAY_BE_CHANGED_BY(old, set))
+            (!HAS(old_voters[i], old) || IS_SAME(old, CURRENT(i)) || MAY_BE_CHANGED_BY(old, set))
     }; skip
 }
 
 inline begin_term(set) {
     exchange(set); is_successor(set);
-    is_rivalled = (RULE(DISPUTE) && is_disputed || !COVERS(set)) && !succeeds;
+    is_rivalled = (RULE(DISPUTE) && is_disputed || !COVERS(set) && !tie_breaker) && !succeeds;
     EACH(a, set) may_replace_old_voters(a, set); is_rivalled = is_rivalled || RULE(VOTERS) && !may_change END;
     in_term = in_term | (set);
     if
@@ -142,7 +153,8 @@ inline begin_term(set) {
 inline count_votes(set) {
     highest = 0; has_quorum = 0;
     EACH(a, set)
-        highest = MAX(highest, TOTAL(CURRENT(a))); has_quorum = has_quorum || CURRENT(a) == STANDING
+        highest = MAX(highest, TOTAL(CURRENT(a))); has_quorum = has_quorum || CURRENT(a) == STANDING ||
+            COUNT(set) == N / 2 && TIE_BREAKER(CURRENT(a)) & (set)
     END;
     if
     :: has_quorum || 2 * VOTES(set, CURRENT(0) == WEIGHTED) > highest ->

@@ -168,10 +168,21 @@ def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
     assert not re.search("Search not completed|depth too small|out of memory", report)
 
 
+TIE_BREAKERS = "RINGS=3 CHANGES=2 FIRST=TIE_0 SECOND=TIE_3"
+
+
+@pytest.mark.more
+def test_one_partition_acts_while_the_tie_breaker_changes(tmp_path):
+    report = verify(TIE_BREAKERS, tmp_path, VOTERS)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+
+
 @pytest.mark.more
 @pytest.mark.parametrize("rule", rules_of(VOTERS))
 def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
-    options = f"RINGS=3 CHANGES=3 LOSE FIRST=PLAIN SECOND=WEIGHTED WITHOUT={rule}"
+    setting = TIE_BREAKERS if rule == "DECIDER" else "RINGS=3 CHANGES=3 LOSE FIRST=PLAIN SECOND=WEIGHTED"
+    options = f"{setting} WITHOUT={rule}"
     assert "assertion violated" in verify(options, tmp_path, VOTERS)
 
 
