@@ -7,12 +7,13 @@ import pytest
 
 from aisexec.icmap import u32
 from aisexec.services.durable.engine import Durable
-from aisexec.services.ledger import codec
+from aisexec.services.ledger import codec, voters
 from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Claim, LedgerFile, Use
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.services.votequorum.engine import VoteQuorum
+from aisexec_ipc.votes import TieBreaker
 from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice
 from tests.sim.test_outdated_knowledge import STARTED, THREE
 
@@ -88,6 +89,29 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypa
     assert runs_twice(plan, prepare)
 
 
+def test_halves_that_restart_with_different_tie_breakers_do_not_both_act(monkeypatch):
+    """Node 2 has seen node 1 choose node 2. Then each restarts alone, and chooses itself."""
+
+    def choose(node, nodeid):
+        kind = TieBreaker.LIST
+        quorum = replace(node.options.quorum, tie_breaker=kind, configured_tie_breaker=kind)
+        node.options = replace(node.options, quorum=replace(quorum, tie_breaker_nodes=(nodeid,)))
+
+    def prepare(network):
+        first, second = network.nodes.values()
+        choose(first, 1)
+        choose(second, 1)
+        for at, node, nodeid in ((5.5, first, 2), (17.5, first, 1), (17.5, second, 2)):
+            network.at(at, partial(choose, node, nodeid))
+
+    plan = "seed 1\nnodes 1 2\ntimeouts token=1.0 consensus=1.2\nquorum provider=1 tie_breaker=1\nheal 30\n"
+    plan += "0 start 1\n0 start 2\n4 leave 1\n6 start 1\n10 partition 1/2 20\n"
+    plan += "15 leave 1\n15 leave 2\n18 start 1\n18 start 2\n"
+    assert not runs_twice(plan, prepare)
+    monkeypatch.setattr(voters, "_tie", lambda options: 1)
+    assert runs_twice(plan, prepare)
+
+
 def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it_has_joined(monkeypatch):
     def prepare(network):
         node = network.nodes[1]
@@ -149,5 +173,5 @@ def test_more_promises_than_the_limit_need_all_their_nodes():
 
 
 def test_promised_voters_survive_a_restart():
-    contents = LedgerFile({}, promised=(VoterSet(((1, 3), (2, 1)), 4, 3),))
+    contents = LedgerFile({}, promised=(VoterSet(((1, 3), (2, 1)), 4, 3, tie_breaker=7),))
     assert codec.decode_file(codec.encode_file(contents)) == contents

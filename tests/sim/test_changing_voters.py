@@ -400,7 +400,7 @@ def test_half_needs_proof_while_the_nodes_have_different_tie_breakers(monkeypatc
         network.at(3.0, lambda: configure(network.nodes[2], {}, **kinds))
 
     assert not has_two_holders(ROLLING_RESTART, prepare)
-    monkeypatch.setattr(tie.Tie, "digest", 1)
+    monkeypatch.setattr(voters, "_tie", lambda options: 1)
     assert has_two_holders(ROLLING_RESTART, prepare)
 
 

@@ -51,7 +51,7 @@ class Function(IntEnum):
     FAILED_STOP = 6
 
 
-_HELLO: Final = struct.Struct("<4Q2H10I")
+_HELLO: Final = struct.Struct("<4Q2H11I")
 _NODE: Final = struct.Struct("<I")
 _VOTES: Final = struct.Struct("<2I")
 _RECORD: Final = struct.Struct("<3I2H9I")
@@ -92,8 +92,9 @@ def encode_hello(hello: Hello) -> bytes:
     bits |= _HAS_NEW_VOTERS * hello.has_new_voters | _HAS_OLD_VOTERS * hello.has_old_voters
     sums = voters.expected, voters.needed, voters.device, hello.lowest_quorum
     totals = (min(votes, _U32_MAX) for votes in sums)
+    digests = last_ring.weights, voters.tie_breaker
     rings = hello.ring_seq, *hello.last_term, last_ring.seq
-    parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, last_ring.weights, *counts)]
+    parts = [_HELLO.pack(*rings, bits, hello.stopping_ms, *totals, *digests, *counts)]
     parts += map(_NODE.pack, sorted(hello.escorts))
     for nodeid, record in sorted(hello.records.items()):
         lease_ms, packed, needed, *rest = _record_to_numbers(record)
@@ -110,7 +111,7 @@ def decode_hello(data: bytes) -> Hello:
     """Decode a hello, ignoring any bytes that a later release appends. Raise AnomalyError if it is invalid.
     """
     ring_seq, term_seq, term_time, last_seq, bits, *numbers = _HELLO.unpack_from(data, EXEC_HEADER.size)
-    stopping_ms, expected, needed_votes, device, lowest_quorum, weights, *counts = numbers
+    stopping_ms, expected, needed_votes, device, lowest_quorum, weights, tie_breaker, *counts = numbers
     offset, lists = HELLO_SIZE, []
     for count, layout in zip(counts, (_NODE, _RECORD, _ABSENCE, _VOTES, _NODE), strict=True):
         end = offset + count * layout.size
@@ -133,7 +134,7 @@ def decode_hello(data: bytes) -> Hello:
         bool(bits & _HAS_COMPLETE_TABLES),
         bool(bits & _KEPT_DEVICE_VOTE),
         stopping_ms,
-        VoterSet(tuple(votes), expected, needed_votes, device, bool(bits & _IS_TWO_NODE)),
+        VoterSet(tuple(votes), expected, needed_votes, device, bool(bits & _IS_TWO_NODE), tie_breaker),
         LastRing(last_seq, frozenset(nodeid for (nodeid,) in last_members), weights),
         bool(bits & _RUNS_NO_SERVICES),
         bool(bits & _HAS_NEW_VOTERS),
@@ -208,12 +209,16 @@ def encode_file(ledger: LedgerFile) -> bytes:
         "format": FILE_FORMAT,
         "new_disk": ledger.has_new_disk,
         "relied": None if ledger.relied is None else _record_to_json(ledger.relied),
-        "confirmed_by": None if ledger.confirmed_by is None else ledger.confirmed_by._asdict(),
+        "confirmed_by": None if ledger.confirmed_by is None else _voters_to_json(ledger.confirmed_by),
         "nodes": {str(nodeid): _record_to_json(record) for nodeid, record in sorted(ledger.records.items())},
     }
     if ledger.promised:
-        saved["promised"] = [one._asdict() for one in ledger.promised]
+        saved["promised"] = list(map(_voters_to_json, ledger.promised))
     return json.dumps(saved).encode() + b"\n"
+
+
+def _voters_to_json(voters: VoterSet) -> dict[str, object]:
+    return {name: value for name, value in voters._asdict().items() if value or name != "tie_breaker"}
 
 
 def _record_to_json(record: Record) -> dict[str, object]:
@@ -246,7 +251,8 @@ def decode_file(content: bytes) -> LedgerFile:
 def _voters_from_json(saved: Any) -> VoterSet:
     votes = tuple((_number(nodeid), _number(count)) for nodeid, count in saved["votes"])
     expected, needed, device = (_number(saved[name], 2**64) for name in ("expected", "needed", "device"))
-    return VoterSet(votes, expected, needed, device, bool(saved["two_node"]))
+    tie_breaker = _number(saved.get("tie_breaker", 0))
+    return VoterSet(votes, expected, needed, device, bool(saved["two_node"]), tie_breaker)
 
 
 def _record_from_json(saved: Any) -> Record:

@@ -14,6 +14,7 @@ from typing import Final
 
 from aisexec.services.base import Context
 from aisexec.services.ledger.messages import Hello
+from aisexec.services.ledger.voters import voters
 from aisexec.services.votequorum.counting import NO_MAJORITY_KEY
 from aisexec.services.votequorum.state import signed
 from aisexec_ipc.votes import TieBreaker, first_of_list
@@ -41,8 +42,7 @@ class Tie:
     @property
     def digest(self) -> int:
         """This node's `Record.tie_digest`."""
-        options = self._context.options.quorum
-        decider = int(options.configured_tie_breaker), options.tie_breaker_nodes, options.device is not None
+        decider = voters(self._context).tie_breaker, self._context.options.quorum.device is not None
         return 1 + zlib.crc32(repr(decider).encode()) // 2 if any(decider) else 0
 
     @property

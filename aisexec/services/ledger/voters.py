@@ -28,6 +28,8 @@ class VoterSet(NamedTuple):
     """The votes of the quorum device."""
     two_node: bool = False
     """True if each node has quorum by itself."""
+    tie_breaker: int = 0
+    """A digest of the settings of `auto_tie_breaker`, or zero without it (rule DECIDER)."""
 
     @property
     def nodes(self) -> frozenset[int]:
@@ -104,7 +106,12 @@ def voters(context: Context) -> VoterSet:
         needed = min(needed, max(1, device + min((count for _, count in votes), default=1)))
     if is_two_node_set(context):  # votequorum counts the nodes that are present, and not the nodelist
         needed = 1
-    return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
+    return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node, _tie(options))
+
+
+def _tie(options: QuorumOptions) -> int:
+    settings = int(options.configured_tie_breaker), options.tie_breaker_nodes
+    return 1 + zlib.crc32(repr(settings).encode()) // 2 if any(settings) else 0
 
 
 def current_voters(context: Context) -> VoterSet:

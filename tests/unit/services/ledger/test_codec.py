@@ -37,7 +37,7 @@ CONTENTS = LedgerFile({2: RECORD}, Record(3200, Use.NONE, 2, 1, 7, 0), confirmed
 TERM = TermId(12, 1_800_000_000_000_000_000)
 HELLO = Hello(
     16, TERM, frozenset({3}), True, {2: RECORD}, {2: Absence(900, Use.LOCKS, True, False)},
-    voters=VoterSet(((1, 2), (2, 1)), 4, 3, 1, two_node=True), last_ring=LastRing(12, frozenset({1, 2})),
+    voters=VoterSet(((1, 2), (2, 1)), 4, 3, 1, True, 77), last_ring=LastRing(12, frozenset({1, 2})),
 )  # fmt: skip
 
 
