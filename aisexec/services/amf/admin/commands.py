@@ -169,7 +169,8 @@ class Commands:
             text = (
                 f"{names} could get quorum without knowing of the maintenance, and start the services again"
             )
-            return Verdict(CsError.BAD_OPERATION, f"{text}; wait until more nodes run this release")
+            advice = "wait until more nodes are online, run this release and have the same voters"
+            return Verdict(CsError.BAD_OPERATION, f"{text}; {advice}")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
         if verdict.error == CsError.OK:
