@@ -567,3 +567,25 @@ def test_lease_is_lifted_only_when_no_pending_write_has_one():
 
     play(TOGGLED, prepare)
     assert seen == [True, False, True]
+
+
+def test_device_votes_that_a_rolling_restart_has_kept_are_counted():
+    """The new files give the device one vote, but votequorum goes on counting two."""
+    counted = []
+
+    def with_votes(options, votes):
+        keys = {**options.keys, "quorum.expected_votes": u32(3 + votes), "quorum.device.votes": u32(votes)}
+        device = replace(options.quorum.device, votes=votes)
+        quorum = replace(options.quorum, expected_votes=3 + votes, device=device)
+        return replace(options, keys=keys, quorum=quorum)
+
+    def prepare(network):
+        for node in network.nodes.values():
+            node.options = with_votes(node.options, 2)
+            network.at(2, lambda node=node: setattr(node, "options", with_votes(node.options, 1)))
+        network.at(19, lambda: counted.append(voters(ledger_of(network, 1).context).device))
+
+    plan = "seed 1\nnodes 1 2 3\ntimeouts token=1.0 consensus=1.2\nquorum provider=1 device=1 qnetd=1\n"
+    plan += f"heal 20\n{STARTED}3 leave 2\n4 start 2\n8 leave 1\n9 start 1\n13 leave 3\n14 start 3\n"
+    play(plan, prepare)
+    assert counted == [2]

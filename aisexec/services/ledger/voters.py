@@ -12,7 +12,7 @@ from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY, VOTES_PREFI
 from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.services.votequorum.state import QDEVICE
-from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
+from aisexec_ipc.votes import is_two_node
 
 
 class VoterSet(NamedTuple):
@@ -127,8 +127,6 @@ def _votes_of(context: Context, nodeid: int, place: int) -> int:
 
 
 def _minimum_quorum(options: QuorumOptions, *, two_node: bool) -> int:
-    if options.last_man_standing or options.allow_downscale:
+    if options.last_man_standing or options.allow_downscale or two_node:
         return 1
-    if options.configured_tie_breaker is not TieBreaker.NONE and not two_node:
-        return max(1, options.expected_votes // 2)
-    return votes_needed(options.expected_votes, 0, two_node=two_node)
+    return options.fewest_votes(options.expected_votes)

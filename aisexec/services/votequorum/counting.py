@@ -84,10 +84,8 @@ class Counting:
         expected = max((node.expected_votes for node in ballot.voters.members), default=VOTES_MAX)
         is_lowered = expected < min(options.expected_votes, VOTES_MAX)
         device = ballot.voters.device.votes
-        has_tie_breaker = options.configured_tie_breaker is not TieBreaker.NONE
-        needed = max(1, expected // 2) if has_tie_breaker else votes_needed(expected, 0)
         values = {
-            LOWERED_QUORUM_KEY: needed if is_lowered else 0,
+            LOWERED_QUORUM_KEY: options.fewest_votes(expected) if is_lowered else 0,
             f"{VOTES_PREFIX}{QDEVICE}": device if options.device and device > options.device.votes else 0,
         }
         for key, value in values.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from aisexec_ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker, votes_needed
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +38,12 @@ class QuorumOptions:
     tracked_votes: int = 0
     """The highest number of expected votes, as stored by the previous run."""
     device: DeviceOptions | None = None
+
+    def fewest_votes(self, expected: int) -> int:
+        """Return the votes that can give quorum, which are only half of the expected with a tie breaker."""
+        if self.configured_tie_breaker is TieBreaker.NONE:
+            return votes_needed(expected, 0)
+        return max(1, expected // 2)
 
     def reloaded(self, new: QuorumOptions) -> QuorumOptions:
         """Return the settings that are in effect after a reload. Those kept here need a restart."""
