@@ -260,8 +260,11 @@ def test_compressed_frames_are_read_on_both_sides(
 
 
 def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Each node initiates one key change. Then the cipher changes."""
-    cluster = new_cluster("ssa", knet(tmp_path))
+    """Each node initiates one key change. Then the cipher changes.
+
+    Only one node runs corosync, because two of them can lose each other (docs/protocol/knet.md, 12.2).
+    """
+    cluster = new_cluster("saa", knet(tmp_path))
     ring = cluster.start()
     group = Group(cluster, tmp_path)
     group.send_all(0, 1, 2000, pause_us=1000)
