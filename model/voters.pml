@@ -1,6 +1,7 @@
 /*
  * A model of voters that change. model/ledger.pml assumes that at most one partition trusts leases, and this
- * model checks that while nodes reload, or restart with, different configurations in any order.
+ * model checks that, and that a covered term has missed nothing,
+ * while nodes reload, or restart with, different configurations in any order.
  *
  * There are four nodes, and node 3 starts with an empty disk. Each configuration is one of these:
  *   PLAIN     nodes 0 to 2, with one vote each
@@ -9,8 +10,9 @@
  *   STANDING  as PLAIN with last_man_standing, so that any ring may have quorum
  *   TIE_0     as GROWN, and node 0 is the tie breaker
  *   TIE_3     as GROWN, and node 3 is the tie breaker
- * Leases, tables, proofs and the quorum device are left out. A node knows only the records that are on its
- * disk.
+ *   DEVICE    as GROWN, and a quorum device gives one vote to one ring at a time
+ * Leases, tables and proofs are left out, and the device is no witness. A node knows only the records that
+ * are on its disk.
  *
  * Options:  -DRINGS=n (the number of rings after the first)
  *           -DCHANGES=n (the number of reloads and restarts)
@@ -31,14 +33,17 @@
 #define PROMISE 4  /* Voters that a node has stored count as old ones, even if they are unconfirmed. */
 #define INHERIT 5  /* A node without confirmed voters takes those of the members that it meets as old ones. */
 #define DECIDER 6  /* Voters with another tie breaker are other voters. */
+#define WITNESS 7  /* While other voters may be in force, witnesses count only if they are all members. */
+#define MIXED   8  /* Members with different voters must be able to change each of them. */
 
 #define UNKNOWN  0
 #define PLAIN    1
 #define GROWN    2
 #define WEIGHTED 3
 #define STANDING 4
-#define TIE_0    5
-#define TIE_3    6
+#define DEVICE   5
+#define TIE_0    6
+#define TIE_3    7
 
 #ifndef THIRD
 #define THIRD SECOND
@@ -57,13 +62,13 @@
 #define IS_TIE(c)   ((c) >= TIE_0)
 #define TIE_BREAKER(c) ((c) == TIE_0 -> BIT(0) : ((c) == TIE_3 -> BIT(3) : 0))
 #define IS_SAME(c, d)  ((c) == (d) || !RULE(DECIDER) && IS_TIE(c) && IS_TIE(d))
-#define NODES(c)    ((c) == GROWN || IS_TIE(c) -> ALL : 7)
-#define TOTAL(c)    VOTES(NODES(c), (c) == WEIGHTED)
+#define NODES(c)    ((c) == GROWN || (c) >= DEVICE -> ALL : 7)
+#define TOTAL(c)    (VOTES(NODES(c), (c) == WEIGHTED) + ((c) == DEVICE))
 #define NEEDED(c)   ((c) == STANDING -> 1 : TOTAL(c) / 2 + !IS_TIE(c))
 #define VOTES(set, is_weighted) (COUNT(set) + 2 * (HAS(set, 0) && (is_weighted)))
 #define OWN_VOTES(c, set)       VOTES((set) & NODES(c), (c) == WEIGHTED)
 #define MAY_BE_CHANGED_BY(c, set) \
-    (TOTAL(c) - OWN_VOTES(c, set) < NEEDED(c) && 2 * OWN_VOTES(c, set) > TOTAL(c))
+    (TOTAL(c) - OWN_VOTES(c, set) < NEEDED(c) && 2 * OWN_VOTES(c, set) > OWN_VOTES(c, ALL))
 
 #define VOTERS_OF(i, number) history[N * (number) + (i)]
 #define CURRENT(i)   VOTERS_OF(i, version[i])
@@ -80,21 +85,26 @@ byte old_voters[N];    /* on disk: the configurations that may be in force, as a
 byte last_members[N];  /* in memory: the last ring without a rival */
 byte last_seq[N];
 byte last_weighted;
+byte last_term[N];     /* in memory: terms are numbered as they begin */
+byte terms, last_acted;
+byte with_device;      /* the ring that has quorum by the device's vote */
 byte unconfirmed;      /* the nodes that have never had voters confirmed on their present disk */
 bit has_lost_disk;
 
 hidden byte a, b, joined[N], nodes, is_weighted, needed, digests, is_disputed, highest, newest, kept;
 hidden byte remembering, succeeds, is_rivalled, has_quorum, changed, may_change, old, tie_breaker;
+hidden byte device, witnesses, is_unsettled, is_doubted;
 
-#define COVERS(set) (VOTES(nodes & ~(set), is_weighted) < needed)
+#define COVERS_BUT(set, others) (VOTES(nodes & ~(set), is_weighted) + (others) < needed)
+#define COVERS(set) COVERS_BUT(set, device)
 
 /* `most_cautious`, `joined_records` and `cautious_voters`. */
 inline exchange(set) {
-    nodes = 0; is_weighted = 0; needed = N; digests = BIT(UNKNOWN); is_disputed = 0;
+    nodes = 0; is_weighted = 0; needed = N; digests = BIT(UNKNOWN); is_disputed = 0; device = 0;
     tie_breaker = ALL;  /* stays set only if all records have the same one */
     EACH(a, set)
         nodes = nodes | NODES(CURRENT(a)); is_weighted = is_weighted || CURRENT(a) == WEIGHTED;
-        digests = digests | BIT(CURRENT(a))
+        digests = digests | BIT(CURRENT(a)); device = device || CURRENT(a) == DEVICE
     END;
     EACH(a, ALL)
         joined[a] = (HAS(set, a) -> version[a] : 0);
@@ -132,15 +142,43 @@ inline may_replace_old_voters(i, set) {
     }; skip
 }
 
+/* `_witnesses_cover`. */
+inline check_witnesses(set) {
+    is_unsettled = 0;
+    EACH(a, set) is_unsettled = is_unsettled || digests != (BIT(UNKNOWN) | BIT(CURRENT(a))) END;
+    EACH(a, (set) & ~unconfirmed) is_unsettled = is_unsettled || old_voters[a] & ~BIT(CURRENT(a)) END;
+    EACH(a, set)
+        witnesses = 0;
+        EACH(b, set) witnesses = witnesses | (last_term[b] == last_term[a]) << b END;
+        is_doubted = is_unsettled ||
+            is_disputed && 2 * VOTES(witnesses, is_weighted) <= VOTES(nodes, is_weighted);
+        if
+        :: last_term[a] && COVERS(witnesses) &&
+           (witnesses == (set) -> !is_rivalled : !(RULE(WITNESS) && is_doubted)) ->
+            assert(last_term[a] >= last_acted)  /* Invariant: no partition has acted since their term. */
+        :: else
+        fi
+    END
+}
+
 inline begin_term(set) {
     exchange(set); is_successor(set);
-    is_rivalled = (RULE(DISPUTE) && is_disputed || !COVERS(set) && !tie_breaker) && !succeeds;
+    is_rivalled = !COVERS_BUT(set, device && VOTES(set, is_weighted) >= needed) && !tie_breaker;
+    is_rivalled = (RULE(DISPUTE) && is_disputed || is_rivalled) && !succeeds;
     EACH(a, set) may_replace_old_voters(a, set); is_rivalled = is_rivalled || RULE(VOTERS) && !may_change END;
-    in_term = in_term | (set);
+    EACH(a, (RULE(MIXED) -> (set) : 0))
+        EACH(b, set)
+            is_rivalled = is_rivalled ||
+                !IS_SAME(CURRENT(a), CURRENT(b)) && !MAY_BE_CHANGED_BY(CURRENT(a), set)
+        END
+    END;
+    check_witnesses(set);
+    in_term = in_term | (set); terms++;
+    EACH(a, set) last_term[a] = terms END;
     if
     :: !is_rivalled ->
         assert(!acting);  /* Invariant: one partition acts. */
-        acting = set;
+        acting = set; last_acted = terms;
         EACH(a, (succeeds -> (set) : 0))
             last_members[a] = set; last_seq[a] = newest + 1;
             last_weighted = last_weighted & ~BIT(a) | is_weighted << a
@@ -156,6 +194,13 @@ inline count_votes(set) {
         highest = MAX(highest, TOTAL(CURRENT(a))); has_quorum = has_quorum || CURRENT(a) == STANDING ||
             COUNT(set) == N / 2 && TIE_BREAKER(CURRENT(a)) & (set)
     END;
+    with_device = with_device & ~(set);
+    EACH(a, set)
+        if
+        :: CURRENT(a) == DEVICE && COUNT(set) == N / 2 && !with_device -> with_device = set; has_quorum = 1
+        :: else
+        fi
+    END;
     if
     :: has_quorum || 2 * VOTES(set, CURRENT(0) == WEIGHTED) > highest ->
         if :: in_term & (set) :: else -> begin_term(set) fi
@@ -166,7 +211,9 @@ inline count_votes(set) {
 inline break_rings(set) {
     EACH(a, ALL)
         if
-        :: ring[a] & (set) -> ring[a] = 0; acting = acting & ~BIT(a); in_term = in_term & ~BIT(a)
+        :: ring[a] & (set) ->
+            ring[a] = 0; acting = acting & ~BIT(a); in_term = in_term & ~BIT(a);
+            with_device = with_device & ~BIT(a)
         :: else
         fi
     END
@@ -216,7 +263,7 @@ inline reload(set, c) {
 
 inline restart_daemon(i, c) {
     changes++; break_rings(BIT(i)); adopt(i, c);
-    last_members[i] = 0; last_seq[i] = 0; last_weighted = last_weighted & ~BIT(i)
+    last_members[i] = 0; last_seq[i] = 0; last_term[i] = 0; last_weighted = last_weighted & ~BIT(i)
 }
 
 inline lose_disk(c) {
@@ -247,10 +294,10 @@ active proctype cluster() {
         EACH(a, EVERYONE) version[a] = 1; CURRENT(a) = (HAS(NODES(FIRST), a) -> FIRST : GROWN) END;
         EACH(a, NODES(FIRST))
             ring[a] = NODES(FIRST); old_voters[a] = BIT(FIRST);
-            last_members[a] = NODES(FIRST); last_seq[a] = 1;
+            last_members[a] = NODES(FIRST); last_seq[a] = 1; last_term[a] = 1;
             EACH(b, NODES(FIRST)) STORED(a, b) = 1 END
         END;
-        unconfirmed = EVERYONE & ~NODES(FIRST);
+        unconfirmed = EVERYONE & ~NODES(FIRST); terms = 1; last_acted = 1;
         in_term = NODES(FIRST); acting = in_term; last_weighted = (FIRST == WEIGHTED -> in_term : 0)
     }
     do

@@ -160,7 +160,10 @@ def test_one_partition_acts_after_an_operator_has_lowered_the_quorum(tmp_path):
 
 
 @pytest.mark.more
-@pytest.mark.parametrize(("first", "second"), permutations(["PLAIN", "GROWN", "WEIGHTED", "STANDING"], 2))
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [*permutations(["PLAIN", "GROWN", "WEIGHTED", "STANDING"], 2), *permutations(["GROWN", "DEVICE"])],
+)
 def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
     bounds = "CHANGES=2" if "GROWN" in (first, second) else "CHANGES=3 LOSE"
     report = verify(f"RINGS=3 {bounds} FIRST={first} SECOND={second}", tmp_path, VOTERS)
@@ -181,7 +184,9 @@ def test_one_partition_acts_while_the_tie_breaker_changes(tmp_path):
 @pytest.mark.more
 @pytest.mark.parametrize("rule", rules_of(VOTERS))
 def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
-    setting = TIE_BREAKERS if rule == "DECIDER" else "RINGS=3 CHANGES=3 LOSE FIRST=PLAIN SECOND=WEIGHTED"
+    device = "RINGS=3 CHANGES=2 FIRST=DEVICE SECOND=GROWN"
+    settings = {"DECIDER": TIE_BREAKERS, "MIXED": device, "WITNESS": device}
+    setting = settings.get(rule, "RINGS=3 CHANGES=3 LOSE FIRST=PLAIN SECOND=WEIGHTED")
     options = f"{setting} WITHOUT={rule}"
     assert "assertion violated" in verify(options, tmp_path, VOTERS)
 

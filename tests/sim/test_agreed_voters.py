@@ -7,15 +7,15 @@ import pytest
 
 from aisexec.icmap import u32
 from aisexec.services.durable.engine import Durable
-from aisexec.services.ledger import codec, voters
+from aisexec.services.ledger import codec, engine, term, voters
 from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim, LedgerFile, Use
+from aisexec.services.ledger.messages import Claim, Hello, LedgerFile, Record, TermId, Use
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec_ipc.votes import TieBreaker
-from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice
-from tests.sim.test_outdated_knowledge import STARTED, THREE
+from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
+from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
 FIVE = "seed 1\nnodes 1 2 3 4 5\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 30\n"
 STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
@@ -175,3 +175,56 @@ def test_more_promises_than_the_limit_need_all_their_nodes():
 def test_promised_voters_survive_a_restart():
     contents = LedgerFile({}, promised=(VoterSet(((1, 3), (2, 1)), 4, 3, tie_breaker=7),))
     assert codec.decode_file(codec.encode_file(contents)) == contents
+
+
+DEVICE_REMOVED = f"""seed 1\nnodes 1 2 3 4\ntimeouts token=1.0 consensus=1.2
+quorum provider=1 device=1 qnetd=1\nheal 42
+{STARTED}0 start 4\n4 leave 4\n5 start 4\n8 leave 3\n9 start 3\n12 leave 2\n13 start 2
+20 partition 1,2/3,4 15\n35 crash 1
+"""
+
+
+def remove_device_but_on_node_1(network):
+    define((1, 2, 3, 4), PROGRAM, 1, hosts=(1, 3))(network)
+    for node in (network.nodes[nodeid] for nodeid in (2, 3, 4)):
+        keys = without(node.options.keys, "quorum.device") | {"quorum.expected_votes": u32(4)}
+        options = replace(node.options, quorum=replace(node.options.quorum, device=None), keys=keys)
+        network.at(3, partial(setattr, node, "options", options))
+
+
+def test_half_that_had_the_vote_of_a_removed_device_is_awaited(monkeypatch):
+    assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
+    monkeypatch.setattr(engine, "has_unchangeable_voters", lambda hellos, members: False)
+    assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
+    monkeypatch.setattr(term, "_witnesses_cover", lambda nodes, _, __, one, **how: one.covers(nodes, **how))
+    assert runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
+
+
+FOUR = VoterSet(((1, 1), (2, 1), (3, 1), (4, 1)), 4, 3)
+FOUR_WITH_DEVICE = FOUR._replace(expected=5, device=1)
+
+
+def hello_of(nodeid, last_term, absent=FOUR, **fields):
+    records = {nodeid: Record(voters_digest=FOUR.digest), 1: Record(voters_digest=absent.digest)}
+    hello = Hello(9, TermId(last_term, 1), frozenset(), False, records, {}, has_complete_tables=True)
+    return hello._replace(**{"voters": FOUR, **fields})
+
+
+@pytest.mark.parametrize(
+    ("joiner", "witnesses"),
+    [
+        ({}, {3, 4}),
+        ({"has_old_voters": True}, set()),
+        ({"voters": FOUR_WITH_DEVICE}, set()),
+        ({"absent": FOUR_WITH_DEVICE}, set()),
+    ],
+)
+def test_half_of_the_nodes_are_witnesses_only_while_the_voters_are_settled(joiner, witnesses):
+    hellos = {2: hello_of(2, 8, **joiner), 3: hello_of(3, 4), 4: hello_of(4, 4)}
+    assert term.with_current_tables(hellos, FOUR) == witnesses
+
+
+def test_members_with_different_voters_need_most_votes_of_each():
+    hellos = {2: hello_of(2, 4, voters=FOUR_WITH_DEVICE), 3: hello_of(3, 4)}
+    assert engine.has_unchangeable_voters(hellos, {2, 3})
+    assert not engine.has_unchangeable_voters(hellos, {2, 3, 4})

@@ -34,7 +34,7 @@ from aisexec.services.ledger.messages import (
 from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
 from aisexec.services.ledger.power_status import PowerStatus
 from aisexec.services.ledger.state import TAKEOVER_KEYS, Phase
-from aisexec.services.ledger.succession import is_successor, may_have_rival
+from aisexec.services.ledger.succession import has_unchangeable_voters, is_successor, may_have_rival
 from aisexec.services.ledger.term import (
     Knowledge,
     Ring,
@@ -303,6 +303,7 @@ class Ledger(OwnRecord):
         # The votes may have changed since the hellos, by a reload or by a node that has joined.
         voter_set = most_cautious([self._exchanged_voters(), voters(self.context)])
         has_new_voters = begin.has_new_voters or any(one.has_new_voters for one in self._hellos.values())
+        has_new_voters |= has_unchangeable_voters(self._hellos, self._members)
         has_rival = may_have_rival(self._hellos, self._members, voter_set, self._tie.choose)
         return Ring(
             self._members,

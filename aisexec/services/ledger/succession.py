@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Set
 
 from aisexec.services.ledger.messages import Hello
-from aisexec.services.ledger.term import cautious_voters, joined_records
+from aisexec.services.ledger.term import absent_voters_differ, cautious_voters, joined_records
 from aisexec.services.ledger.voters import VoterSet
 
 TieChoice = Callable[[Set[int]], int]
@@ -25,11 +25,9 @@ def may_have_rival(
     hellos: Mapping[int, Hello], members: Set[int], voters: VoterSet, choose: TieChoice
 ) -> bool:
     """Return True if absent nodes may have quorum, too, and may be acting on it."""
-    records = joined_records(hellos)
-    voters = cautious_voters(voters, records)
-    digests = {0, *(records[nodeid].voters_digest for nodeid in hellos.keys() & records.keys())}
-    if any(records[nodeid].voters_digest not in digests for nodeid in records.keys() & voters.nodes):
-        return not is_successor(hellos, members, voters, choose)  # an absent node counts other votes
+    voters = cautious_voters(voters, joined_records(hellos))
+    if absent_voters_differ(hellos, voters):  # rule DISPUTE
+        return not is_successor(hellos, members, voters, choose)
     if voters.covers(members, with_device=voters.of(members) < voters.needed):
         return False
     if voters.two_node:
@@ -37,6 +35,15 @@ def may_have_rival(
     if _has_tie_breaker(hellos, voters) and 2 * voters.needed == voters.total:
         return False  # only two halves of the cluster can be rivals, and rule TIE chooses one
     return not is_successor(hellos, members, voters, choose)
+
+
+def has_unchangeable_voters(hellos: Mapping[int, Hello], members: Set[int]) -> bool:
+    """Rule MIXED: return True if the members' voters differ, and they may not change one of them.
+
+    Their quorum may then rest on voters that the absent nodes know to have been replaced.
+    """
+    voter_sets = {hello.voters for hello in hellos.values()}
+    return len(voter_sets) > 1 and not all(one.may_be_changed_by(members) for one in voter_sets)
 
 
 def is_successor(hellos: Mapping[int, Hello], members: Set[int], voters: VoterSet, choose: TieChoice) -> bool:

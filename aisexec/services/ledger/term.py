@@ -245,9 +245,32 @@ def with_current_tables(hellos: Mapping[int, Hello], voters: VoterSet) -> frozen
     found = []
     for term in {hello.last_term for hello in hellos.values() if hello.has_complete_tables}:
         witnesses = frozenset(nodeid for nodeid, hello in hellos.items() if hello.last_term == term)
-        if voters.covers(witnesses, with_device=all(hellos[one].kept_device_vote for one in witnesses)):
+        with_device = all(hellos[one].kept_device_vote for one in witnesses)
+        if _witnesses_cover(witnesses, hellos.keys(), hellos, voters, with_device=with_device):
             found.append(witnesses)
     return found[0] if len(found) == 1 else frozenset()  # two terms mean that a break has gone unnoticed
+
+
+def _witnesses_cover(
+    nodes: Set[int], members: Set[int], hellos: Mapping[int, Hello], voters: VoterSet, *, with_device: bool
+) -> bool:
+    """Return True if every quorum since the term of these witnesses would have included one of them.
+
+    Rule WITNESS: the other members may have had quorum with absent nodes by voters that differ from these.
+    """
+    if nodes != members:
+        if len({one.voters for one in hellos.values()}) > 1 or any(h.has_old_voters for h in hellos.values()):
+            return False
+        if absent_voters_differ(hellos, voters) and not voters.may_be_changed_by(nodes):
+            return False
+    return voters.covers(nodes, with_device=with_device)
+
+
+def absent_voters_differ(hellos: Mapping[int, Hello], voters: VoterSet) -> bool:
+    """Return True if the record of an absent node in the nodelist shows voters that no member has."""
+    records = joined_records(hellos)
+    digests = {0, *(records[nodeid].voters_digest for nodeid in hellos.keys() & records.keys())}
+    return any(records[nodeid].voters_digest not in digests for nodeid in records.keys() & voters.nodes)
 
 
 def joined_records(hellos: Mapping[int, Hello]) -> dict[int, Record]:
@@ -279,7 +302,8 @@ def _knowledge(
             witnesses.setdefault(hello.last_term, set()).update({nodeid}, hello.escorts & ring.members)
             sources.setdefault(hello.last_term, hello)
     for term, nodes in witnesses.items():
-        if voters.covers(nodes, with_device=begin.kept_device_vote and term == coordinator.last_term):
+        with_device = begin.kept_device_vote and term == coordinator.last_term
+        if _witnesses_cover(nodes, ring.members, hellos, voters, with_device=with_device):
             return Knowledge.COVERED, sources[term]
     if voters.device:  # rule TURNS: with the device as their witness, others need not wait for our lease
         return Knowledge.BLIND, coordinator

@@ -77,7 +77,11 @@ class VoterSet(NamedTuple):
 
 
 def most_cautious(voter_sets: Iterable[VoterSet]) -> VoterSet:
-    """Rule VOTERS: return voters among which a set covers only if it does so in each of these."""
+    """Return voters with all nodes, the highest votes and the lowest quorum of these.
+
+    With nodes outside the nodelist, a set may cover in the result and not in each of these. So rules MIXED
+    and WITNESS do not rely on it when the members' voters differ.
+    """
     all_sets = list(voter_sets)
     votes = dict(sorted(pair for one in all_sets for pair in one.votes))  # the highest number comes last
     return VoterSet(
