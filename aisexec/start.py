@@ -171,7 +171,7 @@ def _serve(
 
     files = StoredFiles(lambda text: run_in_loop(log_main, LOG_WARNING, text))
     machine = LocalMachine(files=files)
-    machine.has_new_disk = has_new_disk
+    machine.has_new_disk, machine.is_first_start = has_new_disk, ring_id_file.is_first_start
 
     def token_timeout() -> float:
         return driver.map.number("runtime.config.totem.token", 0) / 1000

@@ -129,7 +129,7 @@ class LocalMachine:
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
             "AISEXEC_PYTHON": sys.executable,
         }
-        self.is_restarting = self.has_new_disk = self.has_earlier_guard = False
+        self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""

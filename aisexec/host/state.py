@@ -71,6 +71,8 @@ class RingIdFile:
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
         self._marker: str | None = None
         """The file of `mark_new_disk`. Invariant: it is created before the ring id file."""
+        self.is_first_start = False
+        """True if `mark_new_disk` has created its file, so that no daemon has used this directory before."""
         self.problem: str | None = None
         """Why the last write has failed, or None if it has succeeded."""
 
@@ -83,9 +85,10 @@ class RingIdFile:
         marker = os.path.join(os.path.dirname(self.path), name)
         if os.path.exists(self.path):
             return os.path.exists(marker)
-        self._marker = marker
+        self._marker, is_missing = marker, not os.path.exists(marker)
         with suppress(OSError):  # `load` reports an unwritable directory
             self._create_marker()
+            self.is_first_start = is_missing
         return True
 
     def _create_marker(self) -> None:

@@ -71,6 +71,10 @@ class Machine(Protocol):
     def has_new_disk(self) -> bool:
         """True unless a missing ledger file means that the node has just been upgraded from 1.3.4."""
 
+    @property
+    def is_first_start(self) -> bool:
+        """True if no daemon has run with this state directory, not even one whose writes all failed."""
+
     def journal(self) -> Stored:
         """Return the contents of the journal files at daemon start; empty if there are none."""
 
@@ -105,7 +109,7 @@ class NoMachine:
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
         self.agent_environment: Mapping[str, str] = {}
-        self.is_restarting = self.has_new_disk = self.has_earlier_guard = False
+        self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:

@@ -250,3 +250,15 @@ def test_stray_stays_an_orphan_when_a_reload_gives_its_service_back_to_the_node(
     for units in strays:
         units["db.service"] = True
     assert cluster.wait(lambda: cluster.engine().table.actives(0), 20)
+
+
+def test_restart_with_a_full_disk_does_not_lower_the_stop_time():
+    cluster = Failover(service("vm", AGENT))
+    cluster.node("alpha").disk.fill(100)
+    cluster.start().pass_time(5)
+    prevent_stop(cluster, "vm", 35)
+    cluster.reload(service("vm", AGENT.replace("15s", "2s")))
+    restart(cluster)
+    assert not cluster.node("alpha").disk.load("ledger")
+    assert recorded_stop(cluster) == (15, 0)
+    assert cluster.wait(lambda: recorded_stop(cluster)[0] <= 2, 60)

@@ -121,9 +121,9 @@ class Ledger(OwnRecord):
     def start(self) -> None:
         stored = self._leases.load()
         self._wants_unleased = Use.SERVICES in stored.unleased or self.is_only_node
-        self._stop_ms, self._stop_digest = stored.stop_ms, stored.stop_digest
+        self._stop_ms = stored.stop_ms  # without a digest, because the file may be older than what runs
         self._leases.want(self._wanted_record())
-        if not self._leases.has_new_disk:
+        if not self.context.machine.is_first_start:
             self.memory.clients_stop_at = self.context.now + STOPPING
         self._configure_unfencing()
         for key in _SETTINGS:

@@ -308,7 +308,7 @@ class Leases:
         """Record a member's announcement, and acknowledge it once it is on disk."""
         self._numbers[sender] = self._delivered = self._delivered + 1
         if sender != self._context.nodeid:
-            self.records[sender] = message.record
+            self.records[sender] = message.record.replacing(self.records.get(sender, Record()))
         elif self._in_flight:
             self._in_flight -= 1
         self.agreed.promise(self._voters)

@@ -97,6 +97,15 @@ class Record(NamedTuple):
         """Return the newer of two records of one node, or else a record that is safe whichever is newer."""
         return self._newer(other).doubted(self.lost_with).doubted(other.lost_with)
 
+    def replacing(self, *older: Record) -> Record:
+        """Return what others record when a node announces this. Without a digest, no stop time is lowered.
+
+        The node may still run components of an earlier amf.conf, whose time its own disk has failed to store.
+        """
+        if self.stop_digest:
+            return self
+        return self._replace(stop_ms=max(one.stop_ms for one in (self, *older)))
+
     def doubted(self, nodeid: int) -> Record:
         """Return this record, given that a longer one may have been lost with the disk of `nodeid`, if any.
 

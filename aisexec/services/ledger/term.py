@@ -124,7 +124,9 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
     records.update(dict.fromkeys(ring.without_ledger, ring.default))
     removed = sorted(everything.keys() - ring.members - absent)[-REMOVED_MAX:]
     records.update(_kept_records(everything, {*removed, *(ring.members - hellos.keys())}, ring))
-    records.update({nodeid: hello.records.get(nodeid, Record()) for nodeid, hello in hellos.items()})
+    for nodeid, hello in hellos.items():
+        older = (one.records.get(nodeid, Record()) for one in hellos.values())
+        records[nodeid] = hello.records.get(nodeid, Record()).replacing(*older)
 
     # A member that comes from another term brings tables of its own, and the services may prefer those.
     is_merged = any(hello.last_term not in (NO_TERM, source.last_term) for hello in hellos.values())

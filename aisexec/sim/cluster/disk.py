@@ -57,6 +57,8 @@ class Disk:
         """Number of daemon starts so far. A step completes only if this has not changed since it began."""
         self._files: dict[str, bytes] = {}
         self._synced_files: dict[str, bytes] = {}
+        self._unwritten: set[str] = set()
+        """The small files whose last write since the daemon started has failed."""
         self._file_epoch = 0
         """Number of power cuts and directory syncs so far. Either supersedes the writes in progress."""
 
@@ -67,7 +69,7 @@ class Disk:
         self._slow_until = self._clock.now + seconds
 
     def fill(self, seconds: float) -> None:
-        """Make the creation of segments fail with ENOSPC for the given time."""
+        """Make new segments and writes of small files fail with ENOSPC for the given time."""
         self._full_until = self._clock.now + seconds
 
     def rot(self) -> None:
@@ -119,6 +121,10 @@ class Disk:
 
     def store(self, name: str, content: bytes) -> None:
         """Write a small file. It survives a power cut only after its sync, a moment later."""
+        if self._clock.now < self._full_until:
+            self._unwritten.add(name)
+            return
+        self._unwritten.discard(name)
         self._files[name] = content
         epoch = self._file_epoch
 
@@ -131,11 +137,11 @@ class Disk:
     def sync_files(self) -> None:
         """Sync the small files, as a starting daemon does before it reads them."""
         self._file_epoch += 1
-        self._synced_files = dict(self._files)
+        self._synced_files, self._unwritten = dict(self._files), set()
 
     def is_stored(self, name: str) -> bool:
         """Return True if the last content of a small file would survive a power cut."""
-        return self._synced_files.get(name) is self._files.get(name)
+        return name not in self._unwritten and self._synced_files.get(name) is self._files.get(name)
 
     def read(self) -> Stored:
         """Sync and return the journal, as a starting daemon does."""

@@ -23,7 +23,7 @@ class SimulatedMachine(NoMachine):
     has_earlier_guard = False
     """True if the guard held something when the daemon started."""
 
-    has_new_disk = False
+    has_new_disk = is_first_start = False
     """True if the daemon started without a ring id file."""
 
     def __init__(self, nodeid: int, zero: float) -> None:

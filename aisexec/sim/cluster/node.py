@@ -175,7 +175,7 @@ class Node:
         self.clients.on_node_start()
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
-        self.machine.has_new_disk = not self.disk.ring_seq
+        self.machine.has_new_disk = self.machine.is_first_start = not self.disk.ring_seq
         self.disk.sync_files()
         self._load_ring_seq()
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync

@@ -201,3 +201,11 @@ def test_unwritable_expected_votes_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(StateError) as caught:
         file.load()
     assert caught.value.exit_code == ExitCode.SERVICE_ENGINE_INIT
+
+
+def test_only_the_start_that_creates_the_empty_ledger_file_is_the_first(tmp_path):
+    files = [RingIdFile(str(tmp_path), 1) for _ in range(2)]
+    assert [(file.mark_new_disk("ledger"), file.is_first_start) for file in files] == [
+        (True, True),
+        (True, False),
+    ]
