@@ -307,6 +307,8 @@ def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatc
 
 
 def test_record_that_a_restarted_daemon_acknowledges_survives_a_power_cut(monkeypatch):
+    # With a digest of stop times, each start changes the record, and that write would sync the file.
+    monkeypatch.setattr(engine.Ledger, "set_stop_time", lambda *_: None)
     assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
     monkeypatch.setattr(Disk, "sync_files", lambda disk: None)  # the sync fails, and the daemon knows
     assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)

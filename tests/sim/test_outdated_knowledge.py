@@ -211,3 +211,24 @@ def test_clients_of_a_crashed_daemon_keep_their_second_when_the_node_leaves(outc
     assert not outcome(LEFT_AFTER_CRASH, lambda network: None)
     monkeypatch.setattr(Ledger, "_stopping_ms", 0)
     assert outcome(LEFT_AFTER_CRASH, lambda network: None)
+
+
+LONGER_STOP_ELSEWHERE = f"""{THREE}heal 66
+0 corosync 3
+{STARTED}4 leave 2
+7 reload 1
+9 partition 1/2,3 31
+12 start 2
+14 reload 2
+35 use 2 10 amf
+36 amf.slow 2 10 six 100
+40 partition 1,3/2 26
+"""
+
+
+def test_blind_term_estimates_the_stop_time_of_an_absent_node_again(outcome):
+    def prepare(network):
+        define((1, 2), agent(2.0), 1, hosts=(1, 2))(network)
+        network.at(6.5, lambda: define((1, 2), agent(20.0), 2, hosts=(1, 2))(network))
+
+    assert not outcome(LONGER_STOP_ELSEWHERE, prepare)

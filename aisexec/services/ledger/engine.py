@@ -281,6 +281,7 @@ class Ledger(OwnRecord):
             # Rule PROOF. A proof from this ring's wait for quorum stays valid: see `confirm_off`.
             self.known_off &= self._off_in_ring
             self.fencing.cancel_all()
+            self._stop_times.clear()  # absent nodes may have run services by newer definitions
         self._off_in_ring, self._cut_off_in_term = set(), set()
         if self._phase is Phase.EXCHANGING:  # the message was delivered in the transitional configuration
             self._leases.begin_term(term.id, term.records, is_own_known=not has_regained_quorum)

@@ -123,7 +123,7 @@ class Record(NamedTuple):
     def _newer(self, other: Record) -> Record:
         disk = self.disk if self.disk == other.disk else 0
         if disk and self.version != other.version:
-            return max(self, other, key=lambda record: record.version)
+            return self.replacing(other) if self.version > other.version else other.replacing(self)
         needed = min(filter(None, (self.needed, other.needed)), default=0)
         lease_ms, level = max(self.lease_ms, other.lease_ms), min(self.level, other.level)
         unleased, policy = self.unleased | other.unleased, self.policy | other.policy

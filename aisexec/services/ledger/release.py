@@ -90,9 +90,10 @@ class ReleaseRules(LedgerState):
 
     def stop_time(self, nodeid: int) -> float:
         """Return the seconds that a node's slowest service may take to stop once its lease has expired."""
-        estimate = self._policy.stop_time(nodeid)
-        if self.term is not None and nodeid in self.term.absences:
-            estimate = self._stop_times[nodeid] = min(estimate, self._stop_times.get(nodeid, inf))
+        estimate = min(self._policy.stop_time(nodeid), self._stop_times.get(nodeid, inf))
+        is_absent = self.term is not None and nodeid in self.term.absences
+        if is_absent and self.context.now >= self.memory.deadlines[nodeid] + estimate:
+            self._stop_times[nodeid] = estimate
         return max(estimate, self._leases.records.get(nodeid, Record()).stop_ms / 1000)
 
     def guard_time(self, nodeid: int) -> float:

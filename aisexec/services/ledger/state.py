@@ -108,7 +108,7 @@ class LedgerState(Service):
         self.lock_clients_stop_at: Callable[[], float] = lambda: -inf
         """Set by the lock service. Returns until when a client may use a lock that no table shows."""
         self._stop_times: dict[int, float] = {}
-        """The lowest estimate of each absent node's stop time. A later reload must not undo its release."""
+        """The estimated stop times of absent nodes that have run out. A later reload must not undo that."""
         self._service_waits: set[float] = set()
         """The stop times of single services that AMF has asked about, for which timers are needed."""
         self._has_failed_stop = self._is_leaving = False
