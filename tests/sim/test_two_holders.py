@@ -282,16 +282,16 @@ def test_unconfirmed_lease_of_a_new_disk_ends_before_a_blind_term_grants(monkeyp
     assert_needs_rule(NEW_DISK, "lock exclusion", monkeypatch, leases, "UNCONFIRMED_MAX_MS", 60_000)
 
 
-@pytest.mark.parametrize(("device", "wait_ms"), [(1, 4332), (0, 3000)])
-def test_blind_term_waits_for_an_unconfirmed_lease_unless_its_members_cover(device, wait_ms):
-    """The members have leases of 2 s, and their record of node 3 has 1.5 s."""
+@pytest.mark.parametrize("device", [0, 1])
+def test_blind_term_waits_for_an_unconfirmed_lease_even_if_its_members_cover(device):
+    """The members have leases of 2 s, and may have announced longer ones that no disk has stored."""
     records = {1: Record(2000), 2: Record(2000), 3: Record(1500)}
     members = frozenset({1} if device else {1, 2})
     hellos = dict.fromkeys(members, Hello(4, NO_TERM, frozenset(), False, records, {}))
     voters = VoterSet(tuple((one, 1) for one in (*members, 3)), expected=3, needed=2, device=device)
     ring = Ring(members, frozenset(), voters, Record(2000))
     term = begin_term(BeginTerm(TermId(4, 1), False, False), hellos, ring)
-    assert term.absences[3].wait_ms == wait_ms
+    assert term.absences[3].wait_ms == 4332
 
 
 def test_client_of_a_crashed_daemon_keeps_its_time_to_stop_through_two_terms(monkeypatch):

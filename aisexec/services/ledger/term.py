@@ -130,7 +130,8 @@ def begin_term(begin: BeginTerm, hellos: Mapping[int, Hello], ring: Ring) -> Ter
 
     # A member that comes from another term brings tables of its own, and the services may prefer those.
     is_merged = any(hello.last_term not in (NO_TERM, source.last_term) for hello in hellos.values())
-    least_wait = 0 if knowledge else wait_ms(Record(_unconfirmed_ms(hellos, records, voters)), ring.default)
+    # Rule UNCONFIRMED: an absent node may use a lease that is on no disk here.
+    least_wait = 0 if knowledge else wait_ms(Record(UNCONFIRMED_MAX_MS), ring.default)
     # Rule OVERLAP: the absent nodes may still count the device's vote, and so renew their leases.
     may_overlap = voters.device and not voters.covers(ring.members)
     device_ms = max((one.device_ms for one in everything.values()), default=0)
@@ -224,16 +225,6 @@ def _united_absences(source: Hello, hellos: Mapping[int, Hello], ring: Ring) -> 
     for nodeid in suspects & (known.keys() | ring.members):
         known[nodeid] = known.get(nodeid, Absence(0))._replace(is_suspect=True)
     return known
-
-
-def _unconfirmed_ms(hellos: Mapping[int, Hello], records: Mapping[int, Record], voters: VoterSet) -> int:
-    """Rule UNCONFIRMED: return the longest lease that an absent node may use without a record of it here.
-
-    If the members cover, that node has had its term with one of them, and uses no longer lease than that one.
-    """
-    if not voters.covers(hellos.keys()):
-        return UNCONFIRMED_MAX_MS
-    return min(UNCONFIRMED_MAX_MS, max(records[nodeid].lease_ms for nodeid in hellos))
 
 
 def needs_current_tables(hellos: Mapping[int, Hello]) -> bool:
