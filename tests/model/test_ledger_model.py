@@ -13,6 +13,7 @@ TABLES = MODEL.with_name("tables.pml")
 DISK = MODEL.with_name("disk.pml")
 REVERTED = MODEL.with_name("reverted.pml")
 SPLIT = MODEL.with_name("split.pml")
+CATCHUP = MODEL.with_name("catchup.pml")
 VIEWS = MODEL.with_name("views.pml")
 VOTERS = MODEL.with_name("voters.pml")
 SUCCESSION = MODEL.with_name("succession.pml")
@@ -198,3 +199,11 @@ def test_no_committed_change_is_lost_while_the_votes_change(tmp_path):
     assert not re.search("Search not completed|depth too small|out of memory", report)
     for rule in rules_of(VIEWS):
         assert "assertion violated" in verify(f"RINGS=2 CHANGES=3 WITHOUT={rule}", tmp_path, VIEWS)
+
+
+@pytest.mark.more
+def test_no_acknowledged_change_is_lost_while_a_node_catches_up(tmp_path):
+    report = verify("RINGS=4", tmp_path, CATCHUP)
+    assert "errors: 0" in report
+    assert not re.search("Search not completed|depth too small|out of memory", report)
+    assert "assertion violated" in verify("RINGS=4 WITHOUT=MEMBER", tmp_path, CATCHUP)

@@ -16,7 +16,7 @@ from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.history import Answered
-from aisexec.sim.cluster.run import Simulation
+from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import Plan, parse
 from tests.conftest import variant
@@ -182,3 +182,44 @@ def calls_for_durable_state(messages: int) -> int:
 
 def test_unused_durable_state_adds_no_cost_per_message() -> None:
     assert calls_for_durable_state(1000) == calls_for_durable_state(10)
+
+
+LARGE = "".join(f"5 ckpt.create 1 12 b{number} 20000 end\n" for number in range(6))
+CAUGHT_UP_UNNOTICED = f"""
+seed 1
+nodes 1 2 3
+timeouts token=1.0 consensus=1.2
+quorum provider=1
+keys ckpt.durable=*
+heal 30
+0 start 1
+0 start 2
+0 start 3
+2 use 1 12 ckpt
+2 ckpt.open 1 12 one end
+2.5 ckpt.create 1 12 a 20 end
+3 leave 2
+{LARGE}7 leave 3
+10 start 2
+10.093 stall 2 2.5
+10.5 ckpt.read 1 12 a
+11 ckpt.overwrite 1 12 a 1 30
+11.5 ckpt.read 1 12 a
+12 unplug 1
+12 crash 2
+14 start 2
+14 start 3
+20 use 2 14 ckpt
+20 ckpt.open 2 14 one end
+20.5 ckpt.read 2 14 a
+24 start 1
+27 use 1 15 ckpt
+27 ckpt.open 1 15 one end
+28 ckpt.read 1 15 a
+"""
+
+
+@pytest.mark.parametrize("stalls_at", [10.08, 10.093, 10.11])
+def test_node_that_restarts_just_after_catching_up_is_no_source(stalls_at: float) -> None:
+    result = run(parse(CAUGHT_UP_UNNOTICED.replace("10.093", str(stalls_at))))
+    assert not result.failed, result.what

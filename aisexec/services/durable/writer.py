@@ -86,6 +86,8 @@ class Writer:
             self.position = max(self.position, int.from_bytes(found.entries.get(POSITION, b""), "little"))
             self._own_entries = {k: bytes(v) for k, v in found.entries.items() if k in (VIEW, POSITION)}
         self._load_owners(found.entries if self.complete else {})
+        # Rule MEMBER: until a view has a node as a member, changes are committed without it.
+        self.complete &= self.view is not None and self._context.nodeid in self.view.members
         if not found.damage:
             for key in found.entries:
                 if self._value_of(key) is None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.services.lease_length import UNCONFIRMED_MAX_MS
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, LedgerFile, Record, TermId, Use
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms
@@ -39,7 +40,7 @@ def after_doubt(joining):
 def test_intact_disk_ends_the_doubt_and_its_record_counts(known):
     term = after_doubt({4: restarted(known)})
     assert term.records[5] == known
-    assert term.absences[5].wait_ms == wait_ms(known, SHORT)
+    assert term.absences[5].wait_ms == wait_ms(known.join(Record(UNCONFIRMED_MAX_MS)), SHORT)
 
 
 def test_doubt_outlasts_a_term_and_a_restart_of_the_same_members():

@@ -1,0 +1,105 @@
+/*
+ * A model of a node that catches up with durable state (aisexec/services/durable/writer.py).
+ *
+ * There are three nodes with one vote each, and one change. A view begins with its sources as members. The
+ * other nodes of the ring record it, fetch its state, and become members only with the next view. Any node
+ * may restart between two rings, so a ring knows only what is on its disks.
+ *
+ * Options:  -DRINGS=n (the number of rings after the first)
+ *           -DWITHOUT=RULE (remove that rule)
+ */
+
+#ifndef WITHOUT
+#define WITHOUT 0
+#endif
+#define RULE(n) (WITHOUT != n)
+
+#define MEMBER 1  /* A copy is complete only if its node is a member of the view that it has recorded. */
+
+#define N 3
+#define ALL 7
+#define VIEWS_MAX 6
+#define BIT(i)      (1 << (i))
+#define HAS(set, i) (((set) >> (i)) & 1)
+#define COVERS(set) (HAS(set, 0) + HAS(set, 1) + HAS(set, 2) > 1)
+#define EACH(i, set) for (i : 0 .. N - 1) { if :: !HAS(set, i) :: else ->
+#define END          fi }; skip
+
+byte rings, ring;
+byte view, views = 1;         /* the ring's view, or 0, and the number of the newest one */
+byte members[VIEWS_MAX + 1];
+byte stored[N];               /* the view on each disk */
+byte complete, having;        /* the disks that have the state of their view, and those that have the change */
+bit is_applied, was_written, is_acknowledged;
+
+hidden byte a, newest, sources, recorded_by;
+
+inline find_disks(number) {
+    recorded_by = 0; EACH(a, ring) recorded_by = recorded_by | (stored[a] == number) << a END
+}
+
+inline begin_view(set) {
+    views++; view = views; members[view] = set
+}
+
+/* `decide`. */
+inline resume() {
+    newest = 0; EACH(a, ring) newest = (stored[a] > newest -> stored[a] : newest) END;
+    find_disks(newest);
+    sources = recorded_by & complete & (RULE(MEMBER) -> members[newest] : ALL);
+    sources = (sources & having -> sources & having : sources);
+    if
+    :: sources && !COVERS(members[newest] & ~ring) ->
+        is_applied = (sources & having) > 0;
+        assert(is_applied || !is_acknowledged);  /* Invariant: no acknowledged change is lost. */
+        begin_view(sources)
+    :: else
+    fi
+}
+
+inline save(i, is_complete) {
+    stored[i] = view;
+    complete = complete & ~BIT(i) | is_complete << i;
+    having = having & ~BIT(i) | (is_complete && is_applied) << i
+}
+
+/* `Writer.advance`. */
+inline advance(i) {
+    find_disks(view);
+    if
+    :: HAS(members[view], i) || stored[i] == view -> save(i, 1)
+    :: else -> if :: !(members[view] & ~recorded_by) -> save(i, 0) :: else fi
+    fi
+}
+
+/* `Agreement.on_saved`. The report of a node that has caught up may be late, so this is a step of its own. */
+inline renew() {
+    find_disks(view);
+    if
+    :: COVERS(recorded_by) && recorded_by & complete & ~members[view] ->
+        sources = members[view] | recorded_by & complete; begin_view(sources)
+    :: else
+    fi
+}
+
+/* `is_change_committed`. */
+inline acknowledge() {
+    find_disks(view);
+    is_acknowledged = is_acknowledged ||
+        COVERS(recorded_by) && (!(members[view] & ~having) || COVERS(members[view] & having))
+}
+
+#define RING(set) :: d_step { rings < RINGS -> rings++; ring = set; view = 0; is_applied = 0 }
+#define NODE(i)   :: d_step { view && HAS(ring, i) -> advance(i); skip }
+
+active proctype cluster() {
+    d_step { ring = ALL; view = 1; members[1] = ALL; complete = ALL; EACH(a, ALL) stored[a] = 1 END }
+    do
+    RING(3) RING(5) RING(6) RING(7)
+    NODE(0) NODE(1) NODE(2)
+    :: d_step { !view && views < VIEWS_MAX -> resume(); skip }
+    :: d_step { view && views < VIEWS_MAX -> renew(); skip }
+    :: d_step { view && !was_written -> was_written = 1; is_applied = 1 }
+    :: d_step { view && is_applied -> acknowledge() }
+    od
+}
