@@ -110,8 +110,11 @@ class Node(ABC):
         self._pids.append(self._process.pid)
 
     def signal(self, number: int) -> None:
-        """Send a signal to the daemon."""
+        """Send a signal to the daemon. SIGSTOP is awaited, because a running process may still answer."""
         os.kill(self.pid, number)
+        if number == signal.SIGSTOP:
+            stat = Path(f"/proc/{self.pid}/stat")
+            wait_until(lambda: stat.read_text().rpartition(")")[2].split()[0] in "TtZ", 10, "SIGSTOP works")
 
     def stop(self) -> int:
         """Stop the daemon cleanly with SIGTERM and return its exit status."""
