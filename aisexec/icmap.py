@@ -29,7 +29,7 @@ ENTRY_SIZE = 256
 
 CONFIGURED = (
     "logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.",
-    "amf.", "lck.", "ckpt.", "evt.", "msg.",
+    "amf.", "lck.", "ckpt.", "evt.", "msg.", "kv.",
 )  # fmt: skip
 """The prefixes of the keys that a reload removes when they are no longer in the file."""
 

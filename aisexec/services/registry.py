@@ -17,6 +17,7 @@ from aisexec.services.distribution.engine import Distribution
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evs.engine import Evs
 from aisexec.services.evt.engine import Evt
+from aisexec.services.kv.engine import KeyValue
 from aisexec.services.lck.engine import Lck
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.mon import Mon
@@ -45,6 +46,7 @@ SERVICES: tuple[type[Service], ...] = (
     Evt,
     Lck,
     Msg,
+    KeyValue,
     Amf,
     Alerts,
     Distribution,

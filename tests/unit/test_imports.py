@@ -17,7 +17,9 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "tools")
 
 BORDER = {
     f"aisexec_ipc.{name}"
-    for name in ("_event_batch", "errors", "health", "layout", "layouts", "state_keys", "votes")
+    for name in (
+        "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "state_keys", "votes",
+    )
 }
 """The IPC modules that both the daemon's services and their clients need."""
 

@@ -425,8 +425,8 @@ STATISTICS: Final = (
     Statistic(
         f"{CLIENT}procname",
         "the client's process name (str); service 0 is cmap, 1 cfg, 2 cpg, 3 quorum, 5 votequorum, 17 evs,"
-        " 18 clm, 19 ckpt, 20 evt, 21 lck, 22 msg, 23 amf. `ID` is the connection number; corosync shows a"
-        " memory address there",
+        " 18 clm, 19 ckpt, 20 evt, 21 lck, 22 msg, 23 amf, 25 kv. `ID` is the connection number; corosync"
+        " shows a memory address there",
     ),
     Statistic(
         f"{CLIENT}{{what:requests,responses,dispatched}}", "the connection's requests, responses and events"
@@ -599,6 +599,11 @@ STATISTICS: Final = (
         "durable_unsaved_changes",
     ),
     Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),
+    Statistic("stats.kv.keys", "* keys in the key-value store", "kv_keys"),
+    Statistic("stats.kv.bytes", "* bytes in its keys and values", "kv_bytes"),
+    Statistic("stats.kv.leases", "* its leases", "kv_leases"),
+    Statistic("stats.kv.revision", "* its revision on this node", "kv_revision"),
+    Statistic("stats.kv.watches", "* the watches of this node's clients", "kv_watches"),
     Statistic("stats.ckpt.checkpoints", "* checkpoints in the cluster", "ckpt_checkpoints"),
     Statistic("stats.ckpt.sections", "* checkpoint sections in the cluster", "ckpt_sections"),
     Statistic("stats.ckpt.bytes", "* bytes in checkpoints", "ckpt_bytes"),

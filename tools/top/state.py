@@ -40,7 +40,7 @@ STEP: Final = 0.1
 """Seconds that one reading may spend on a long list. The next reading continues where it stopped."""
 SERVICES: Final = {
     "0": "cmap", "1": "cfg", "2": "cpg", "3": "quorum", "5": "votequorum", "12": "files",
-    "17": "evs", "18": "clm", "19": "ckpt", "20": "evt", "21": "lck", "22": "msg", "23": "amf",
+    "17": "evs", "18": "clm", "19": "ckpt", "20": "evt", "21": "lck", "22": "msg", "23": "amf", "25": "kv",
 }  # fmt: skip
 """Service names by the service id that appears in the stats.ipcs keys."""
 COUNTERS: Final = (

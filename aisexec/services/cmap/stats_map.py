@@ -18,7 +18,7 @@ from aisexec_ipc.errors import CsError
 
 SERVICE_IDS = {
     "cmap": 0, "cfg": 1, "cpg": 2, "quorum": 3, "votequorum": 5, "files": 12,
-    "evs": 17, "clm": 18, "ckpt": 19, "evt": 20, "lck": 21, "msg": 22, "amf": 23,
+    "evs": 17, "clm": 18, "ckpt": 19, "evt": 20, "lck": 21, "msg": 22, "amf": 23, "kv": 25,
 }  # fmt: skip
 """Service ids by socket name. They repeat those in the registry, which this module cannot import."""
 

@@ -23,7 +23,7 @@ from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
-from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View
+from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
 from aisexec.services.durable.writer import Writer
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import UNLISTED, Claim, Use
@@ -118,6 +118,18 @@ class Durable(Service):
     def sources(self) -> frozenset[int]:
         """The nodes whose state is authoritative. If the set is empty, every node's state is."""
         return self._agreement.sources
+
+    @property
+    def view_number(self) -> ViewNumber:
+        """The number of the current view. Durable state must be writable."""
+        assert self._agreement.view is not None
+        return self._agreement.view.number
+
+    @property
+    def view_members(self) -> frozenset[int]:
+        """The nodes that have every committed change. Durable state must be writable."""
+        assert self._agreement.view is not None
+        return self._agreement.view.members
 
     @property
     def position(self) -> int:

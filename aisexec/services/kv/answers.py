@@ -1,0 +1,70 @@
+"""Sends answers to clients in order, and spreads long ones over several turns of the loop."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+from aisexec.services.base import Context
+from aisexec_ipc.kv import Answer
+from aisexec_ipc.kv_codec import answer_pieces, part_header
+
+PART_BYTES: Final = 128 * 1024
+TURN_BYTES: Final = 256 * 1024
+"""After this many bytes, the network and other clients are served."""
+UNSENT_MAX: Final = 100_000
+"""The answers that may wait for one client. It is disconnected beyond that."""
+
+
+def _events(answer: Answer) -> Iterator[bytes]:
+    unsent = bytearray()
+    for piece in answer_pieces(answer):
+        unsent += piece
+        while len(unsent) > PART_BYTES:
+            yield part_header(PART_BYTES, has_more=True) + unsent[:PART_BYTES]
+            del unsent[:PART_BYTES]
+    yield part_header(len(unsent), has_more=False) + unsent
+
+
+class Answers:
+    """The unsent answers of all clients. An answer holds immutable entries, so it can be encoded later."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._unsent: dict[int, deque[Iterator[bytes]]] = {}
+        self._bytes_left = TURN_BYTES
+        self._is_paused = False
+
+    def send(self, client: int, answer: Answer) -> None:
+        """Send an answer behind the client's earlier ones."""
+        unsent = self._unsent.setdefault(client, deque())
+        if len(unsent) >= UNSENT_MAX:
+            self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
+            return
+        unsent.append(_events(answer))
+        self._flush()
+
+    def forget(self, client: int) -> None:
+        """Drop the answers of a client that has disconnected."""
+        self._unsent.pop(client, None)
+
+    def _flush(self) -> None:
+        while self._unsent and not self._is_paused:
+            client = next(iter(self._unsent))
+            unsent = self._unsent.pop(client)
+            event = next(unsent[0], None)
+            if event is None:
+                unsent.popleft()
+            else:
+                self._context.event(client, event)
+                self._bytes_left -= len(event)
+            if unsent:
+                self._unsent[client] = unsent  # at the end, so that the clients take turns
+            if self._bytes_left <= 0:
+                self._is_paused = True
+                self._context.call_later(0.0, self._resume)
+
+    def _resume(self) -> None:
+        self._is_paused, self._bytes_left = False, TURN_BYTES
+        self._flush()

@@ -1,0 +1,343 @@
+"""The key-value store: a replicated state machine with etcd's data model, on top of durable state.
+
+Every call takes its place in the total order of the ring, and is answered once everything before it is
+committed. A read is delivered safe, so all members were still in the ring after the call had arrived. The
+store serves only while durable state may change, and has no rule of its own for partitions.
+
+    store, history, transactions    the data, and the operations on it
+    validation                      what a request may be
+    replica, lease_timers           applies calls in order
+    persistence, records            the journal
+    transfer                        gives a new ring one store
+    clients, calls, watches, answers    this node's clients
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Mapping
+from enum import Enum, auto
+from functools import partial
+from typing import ClassVar, cast
+
+from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.durable.engine import Durable
+from aisexec.services.kv import messages, records
+from aisexec.services.kv.calls import Call
+from aisexec.services.kv.clients import Clients, Uncommitted
+from aisexec.services.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Function
+from aisexec.services.kv.replica import Outcome, Replica
+from aisexec.services.kv.store import Stamp
+from aisexec.services.kv.transfer import Have, Receiver, choose_sender, parts_of
+from aisexec.services.kv.validation import may_write, validate
+from aisexec.services.kv.watches import Caller
+from aisexec.services.ledger.control import LEVEL_KEY
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.outbox import Outbox
+from aisexec.services.part_sender import PartSender
+from aisexec.totem.types import Configuration
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Error, Header, RefusedError
+from aisexec_ipc.kv_codec import CALL, Reader
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError
+
+
+class Phase(Enum):
+    """How far the store has come in this ring. All members agree on it at each point of the total order."""
+
+    WAITING = auto()
+    """Durable state has not resumed yet."""
+    COMPARING = auto()
+    TRANSFERRING = auto()
+    EQUAL = auto()
+    """All members have the same store. It serves while durable state is writable."""
+
+
+class KeyValueSocket(Service):
+    """Takes the requests of clients. Without a quorum provider it is the whole service, and refuses all."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec key-value store"
+    subsystem: ClassVar[str] = "KV"
+    socket: ClassVar[str | None] = kv.SERVICE_NAME
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._clients = Clients(context)
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        if Durable.id not in others:
+            return KeyValueSocket(context)
+        return KeyValue(context, cast("Durable", others[Durable.id]))
+
+    def requests(self) -> Mapping[int, Request]:
+        return {0: Request(self._on_request, CALL.size + 1, flow_control=False, answered=False)}
+
+    def messages(self) -> Mapping[int, Message]:
+        return dict.fromkeys(Function, Message(lambda sender, data: None, 0))
+
+    def on_disconnected(self, client: Client) -> None:
+        self._clients.forget(client.id)
+
+    def _on_request(self, client: Client, message: bytes) -> None:
+        _, size, number = CALL.unpack_from(message)
+        caller, body = Caller(client.id, number), bytes(message[CALL.size : size])
+        try:
+            if len(body) > kv.REQUEST_BYTES_MAX:
+                raise RefusedError(Error.TOO_LARGE)
+            request = Reader(body).request()
+            validate(request)
+            if isinstance(request, kv.Cancel):
+                self._clients.cancel(caller, request.call)
+            else:
+                self._submit(caller, request, body)
+        except RefusedError as refusal:
+            self._clients.fail(caller, refusal.error)
+        except (BadMessageError, struct.error) as error:
+            self.context.close(client.id, f"bad request: {error}")
+
+    def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
+        raise RefusedError(Error.UNSUPPORTED)
+
+
+class KeyValue(KeyValueSocket):
+    """The key-value store of one node. It implements `aisexec.services.durable.owner.Owner`."""
+
+    prefix: ClassVar[bytes] = records.PREFIX
+
+    def __init__(self, context: Context, durable: Durable) -> None:
+        super().__init__(context)
+        self._durable = durable
+        self.replica = Replica(context, durable, self._on_lease_due)
+        self._phase = Phase.WAITING
+        self._ring_seq = 0
+        self._outbox = self._new_outbox()
+        self._parts = PartSender(context)
+        self._sources = frozenset[int]()
+        self._haves: dict[int, Have] = {}
+        self._sender = 0
+        self._receiver: Receiver | None = None
+        durable.join(self)
+
+    def _new_outbox(self) -> Outbox:
+        return Outbox(self.context, kv.LEASES_MAX, kv.CALL_BYTES_MAX)
+
+    @property
+    def _nodes(self) -> frozenset[int]:
+        return self.context.members_with(Durable.id)
+
+    @property
+    def _has_older_member(self) -> bool:
+        """True if a member runs release 1.3.4, which has durable state, but no ledger and no store."""
+        return not self._nodes <= self.context.members_with(Ledger.id)
+
+    @property
+    def _is_serving(self) -> bool:
+        return self._phase is Phase.EQUAL and self._durable.is_writable
+
+    def counters(self) -> Mapping[str, int]:
+        store = self.replica.store
+        sizes = {"keys": len(store.keys), "bytes": store.size, "leases": len(store.leases)}
+        return {**sizes, "revision": store.revision, "watches": len(self._clients.watches)}
+
+    # ------------------------------------------------------------- sending
+
+    def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
+        if not self.context.quorate:
+            raise RefusedError(Error.NO_QUORUM)
+        # An absent node that runs 1.3.4 could later count as having a store that it has never held.
+        is_upgrading = not self.replica.store.stamp.calls and self.context.map.number(LEVEL_KEY) == 0
+        if is_upgrading or self._has_older_member:
+            raise RefusedError(Error.UNSUPPORTED)
+        other = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
+        self._clients.calls.add(caller, request, Function.WRITE if may_write(request) else other, body)
+        if not self._durable.is_writable:
+            self._durable.want()
+        self._send_calls()
+
+    @property
+    def _may_send(self) -> bool:
+        return self._is_serving and self._durable.accepts_changes and not self._clients.is_backlogged
+
+    def _send_calls(self) -> None:
+        unsent = self._clients.calls.unsent
+        while unsent and self._may_send:
+            call = next(iter(unsent.values()))
+            body = SERIAL.pack(call.serial) + (b"" if call.function is Function.READ else call.body)
+            parts = messages.pack(call.function, self._ring_seq, body)
+            if not self.context.multicast(parts, safe=call.function is not Function.WRITE):
+                self.context.want_token()
+                return
+            call.is_sent = True
+            del unsent[call.serial]
+
+    def _on_lease_due(self, lease: int, renewal: int) -> None:
+        if self.context.nodeid == self.replica.coordinator:
+            self._outbox.submit(messages.pack(Function.EXPIRE, self._ring_seq, EXPIRE.pack(lease, renewal)))
+
+    @property
+    def wants_token(self) -> bool:
+        has_calls = bool(self._clients.calls.unsent) and self._may_send
+        return has_calls or self._outbox.waits_for_room or self._parts.waits_for_room
+
+    def on_token_passed(self) -> None:
+        if self.wants_token:
+            self._outbox.flush()
+            self._parts.send_next()
+            self._send_calls()
+
+    # ------------------------------------------------------------- receiving
+
+    def messages(self) -> Mapping[int, Message]:
+        return {one: Message(partial(self._on_message, one), HEAD.size) for one in Function}
+
+    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        _, size, ring_seq = HEAD.unpack_from(data)
+        if ring_seq != self._ring_seq or self._phase is Phase.WAITING:
+            return
+        reader = Reader(bytes(data[:size]), HEAD.size)
+        try:
+            if function is Function.HAVE:
+                *stamp, compacted = reader.fields(HAVE)
+                self._on_have(sender, Have(Stamp(*stamp), compacted))
+            elif function is Function.PART:
+                self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
+            elif function is Function.EXPIRE:
+                self._on_expire(*reader.fields(EXPIRE))
+            else:
+                self._on_call(function, sender, reader)
+        except (RefusedError, ValueError, struct.error) as error:
+            raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
+
+    def _on_call(self, function: Function, sender: int, reader: Reader) -> None:
+        (serial,) = reader.fields(SERIAL)
+        call = self._clients.calls.get(serial) if sender == self.context.nodeid else None
+        if not self._is_serving:  # no member applies it
+            if call is not None:
+                call.is_sent, self._clients.calls.unsent[serial] = False, call
+            return
+        self._prepare()
+        if function is Function.READ:
+            if call is not None:
+                self._hold(self.replica.read(call.request), call, 0)
+            return
+        request = reader.request() if call is None else call.request
+        if isinstance(request, kv.Renew):
+            self._hold(self.replica.renew(request.lease), call, 0)
+        else:
+            size = reader.at if call is None else len(call.body)
+            self._hold(self.replica.write(request, has_client=call is not None), call, size)
+
+    def _on_expire(self, lease: int, renewal: int) -> None:
+        if self._is_serving and self.replica.timers.is_last_renewal(lease, renewal):
+            self._prepare()
+            self._hold(self.replica.write(kv.Revoke(lease), has_client=False), None, 0)
+
+    def _prepare(self) -> None:
+        outcome = self.replica.prepare()
+        if outcome is not None:
+            self._hold(outcome, None, 0)
+
+    def _hold(self, outcome: Outcome, call: Call | None, size: int) -> None:
+        store, durable = self.replica.store, self._durable
+        header = Header(store.cluster, self.context.nodeid, store.revision, durable.view_number.ring_seq)
+        self._clients.hold(Uncommitted(durable.position, header, outcome, call, size))
+        self._clients.release(durable.stored)
+
+    # ------------------------------------------------------------- ring changes
+
+    def on_configuration(self, change: Configuration) -> None:
+        """Stop applying calls: from the transitional configuration on, members may deliver different ones."""
+        self._phase, self._ring_seq = Phase.WAITING, change.ring_id.seq
+        self._outbox, self._haves, self._receiver = self._new_outbox(), {}, None
+        self._parts.stop()
+        self.replica.timers.stop()
+        self._clients.on_paused()
+
+    def on_quorum_changed(self) -> None:
+        if self.context.quorate:
+            self._send_calls()
+        else:
+            self._clients.calls.on_quorum_lost()
+            self._clients.end_watches(Error.NO_QUORUM)
+
+    def _on_have(self, sender: int, have: Have) -> None:
+        if self._phase is not Phase.COMPARING or sender not in self._nodes:
+            return
+        haves = self._haves
+        haves[sender] = have
+        if haves.keys() != self._nodes:
+            return
+        if len(set(haves.values())) == 1:
+            self._on_equal(is_replaced=False)
+            return
+        self._phase, self._sender = Phase.TRANSFERRING, choose_sender(haves, self._sources)
+        if haves[self.context.nodeid] != haves[self._sender]:
+            self._receiver = Receiver()
+        elif self.context.nodeid == self._sender:
+            parts = parts_of(self.replica.store)
+            self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
+
+    def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
+        if self._phase is not Phase.TRANSFERRING or sender != self._sender:
+            return
+        receiver, before = self._receiver, self.replica.store.stamp
+        if receiver is not None:
+            receiver.feed(data)
+        if not is_last:
+            self._parts.on_delivered()
+            return
+        self._parts.stop()
+        if receiver is not None:
+            self.replica.persistence.replace(receiver.store)
+        self._receiver = None
+        self._on_equal(is_replaced=self.replica.store.stamp != before)
+
+    def _on_equal(self, *, is_replaced: bool) -> None:
+        self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
+        self.replica.timers.restart(self.replica.store.leases)
+        self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
+        self._durable.progress()
+        self.on_committed()
+
+    # ------------------------------------------------------------- the Owner interface
+
+    @property
+    def needs_journal(self) -> bool:
+        return bool(self.replica.store.stamp.calls)
+
+    @property
+    def is_complete(self) -> bool:
+        return self._phase is Phase.EQUAL or self._has_older_member
+
+    def load(self, entries: Mapping[bytes, Buffer]) -> None:
+        self.replica.persistence.load(entries)
+
+    def value_of(self, key: bytes) -> Buffer | None:
+        return self.replica.persistence.value_of(key)
+
+    def compare(self) -> Iterator[None]:
+        return self.replica.persistence.compare()
+
+    def finish_batch(self) -> None:
+        self.replica.persistence.write_head()
+
+    def pause_retention(self, since: float) -> None:
+        """Do nothing, because every lease gets its full time when the store resumes."""
+
+    def on_resumed(self) -> None:
+        if self._phase is Phase.EQUAL:
+            self.replica.timers.restart(self.replica.store.leases)
+            self._send_calls()
+        elif self._phase is Phase.WAITING and not self._has_older_member:
+            self._phase, self._sources = Phase.COMPARING, self._durable.view_members
+            store, self._outbox.closed = self.replica.store, False
+            have = HAVE.pack(*store.stamp, store.history.compacted)
+            self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
+
+    def on_committed(self) -> None:
+        if self._phase is Phase.EQUAL:
+            self._clients.release(self._durable.stored)
+            self._send_calls()

@@ -1,0 +1,134 @@
+"""Carries out reads, writes and transactions. Each is checked as a whole before it changes anything."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from aisexec.services.kv.store import Store
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Branch, Entry, Error, Found, Operation, RefusedError, Target
+
+_RELATIONS: Final = operator.eq, operator.gt, operator.lt, operator.ne
+_PROPERTIES: Final = {
+    Target.VERSION: operator.attrgetter("version"),
+    Target.CREATE: operator.attrgetter("create_revision"),
+    Target.MOD: operator.attrgetter("mod_revision"),
+    Target.VALUE: operator.attrgetter("value"),
+    Target.LEASE: operator.attrgetter("lease"),
+}
+_MISSING: Final = Entry(b"", b"", 0, 0, 0, 0)
+
+
+class Chosen(NamedTuple):
+    """The branch that the comparisons of a transaction have selected."""
+
+    succeeded: bool
+    steps: list[Step]
+
+
+Step = kv.Range | kv.Put | kv.Delete | Chosen
+
+
+class Transaction:
+    """One call. Only the node of its client, which `has_client`, collects the keys that it reads."""
+
+    def __init__(self, store: Store, *, has_client: bool) -> None:
+        self._store = store
+        self._has_client = has_client
+        self._keys_left = kv.KEYS_PER_CALL_MAX
+
+    def run(self, operation: Operation) -> Found | Branch:
+        """Carry out a validated operation, or raise RefusedError. The caller commits the revision."""
+        step = self._choose(operation)
+        steps = list(_leaves(step))
+        self._check_puts([one for one in steps if isinstance(one, kv.Put)])
+        for one in steps:
+            if isinstance(one, kv.Range):
+                self._check_range(one)
+        return self._apply(step)
+
+    def _choose(self, operation: Operation) -> Step:
+        """Evaluate all comparisons, also the nested ones, against the store as it was before the call."""
+        if not isinstance(operation, kv.Txn):
+            return operation
+        succeeded = all(map(self._holds, operation.compares))
+        branch = operation.success if succeeded else operation.failure
+        return Chosen(succeeded, list(map(self._choose, branch)))
+
+    def _holds(self, compare: kv.Compare) -> bool:
+        self._spend(self._store.count(compare.key, compare.end))
+        entries, is_value = self._store.read(compare.key, compare.end), compare.target is Target.VALUE
+        if not entries and is_value:
+            return False
+        operand: Any = compare.value if is_value else compare.number
+        relation, property_of = _RELATIONS[compare.relation], _PROPERTIES[compare.target]
+        return all(relation(property_of(entry), operand) for entry in entries or [_MISSING])
+
+    def _spend(self, keys: int) -> None:
+        self._keys_left -= keys
+        if self._keys_left < 0:
+            raise RefusedError(Error.TOO_MANY_OPERATIONS)
+
+    def _check_puts(self, puts: list[kv.Put]) -> None:
+        store, keys, size = self._store, 0, 0
+        for put in puts:
+            previous = store.entries.get(put.key)
+            if previous is None and (put.keeps_value or put.keeps_lease):
+                raise RefusedError(Error.KEY_NOT_FOUND)
+            if put.lease and put.lease not in store.leases:
+                raise RefusedError(Error.LEASE_NOT_FOUND)
+            if previous is None:
+                keys, size = keys + 1, size + len(put.key) + len(put.value)
+            elif not put.keeps_value:
+                size += len(put.value) - len(previous.value)
+        if len(store.keys) + keys > kv.KEYS_MAX or store.size + size > kv.STORE_BYTES_MAX:
+            raise RefusedError(Error.NO_SPACE)
+
+    def _check_range(self, read: kv.Range) -> None:
+        store = self._store
+        if read.revision > store.revision:
+            raise RefusedError(Error.FUTURE_REVISION)
+        if 0 < read.revision < store.history.compacted:
+            raise RefusedError(Error.COMPACTED)
+        count = 0 if read.count_only else store.count(read.key, read.end)
+        undone = len(store.history.events) if read.revision > 0 else 0
+        self._spend((min(count, read.limit) if read.limit > 0 else count) + undone)
+
+    def _apply(self, step: Step) -> Found | Branch:
+        store = self._store
+        if isinstance(step, Chosen):
+            return Branch(step.succeeded, tuple(map(self._apply, step.steps)))
+        if isinstance(step, kv.Put):
+            previous = store.entries.get(step.key)
+            kept = previous or _MISSING
+            value, lease = kept.value if step.keeps_value else step.value, kept.lease * step.keeps_lease
+            store.put(step.key, value, lease or step.lease)
+            total, entries = int(previous is not None), [previous] if previous and step.wants_previous else []
+        elif isinstance(step, kv.Delete):
+            deleted = store.delete(step.key, step.end)
+            total, entries = len(deleted), deleted if step.wants_previous else []
+        else:
+            total, entries = self._read(step) if self._has_client else (0, [])
+        return Found(store.current_revision, total, tuple(entries))
+
+    def _read(self, read: kv.Range) -> tuple[int, list[Entry]]:
+        store, limit = self._store, 1 if read.count_only else read.limit
+        if read.revision > 0:
+            total, entries = store.read_at(read.key, read.end, read.revision, limit)
+        else:
+            total, entries = store.count(read.key, read.end), store.read(read.key, read.end, limit)
+        if read.count_only:
+            return total, []
+        if read.keys_only:
+            entries = [tuple.__new__(Entry, (entry[0], b"", *entry[2:])) for entry in entries]
+        return total, entries
+
+
+def _leaves(step: Step) -> Iterator[Step]:
+    if isinstance(step, Chosen):
+        for one in step.steps:
+            yield from _leaves(one)
+    else:
+        yield step

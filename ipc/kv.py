@@ -1,0 +1,334 @@
+"""The requests and answers of the key-value store, which has the data model of etcd's API version 3.
+
+`aisexec_ipc.kv_codec` encodes them. docs/protocol/services.md describes the service.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, TypeAlias
+
+from aisexec_ipc.structure import NamedTuple
+
+SERVICE_NAME: Final = "kv"
+
+REQUEST_BYTES_MAX: Final = 1_000_000
+"""The size of one encoded request, which has to fit into one message of the ring."""
+KEY_BYTES_MAX: Final = 32 * 1024
+OPERATIONS_MAX: Final = 128
+"""The comparisons, or the operations of one branch, in a transaction. Nested ones share what is left."""
+DEPTH_MAX: Final = 8
+"""The levels of transactions, including the outermost."""
+ITEMS_MAX: Final = 4096
+"""All comparisons and operations of one request together."""
+KEYS_MAX: Final = 250_000
+KEYS_PER_CALL_MAX: Final = 2 * KEYS_MAX
+"""The keys in all ranges of one transaction together."""
+STORE_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The size of all keys and values."""
+HISTORY_EVENTS_MAX: Final = 20_000
+HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
+LEASES_MAX: Final = 50_000
+TTL_MIN: Final = 2
+TTL_MAX: Final = 9_000_000_000
+WATCHES_MAX: Final = 10_000
+"""The watches of all clients of one node."""
+CALLS_MAX: Final = 10_000
+"""The unanswered calls of all clients of one node."""
+CALL_BYTES_MAX: Final = 64 * 1024 * 1024
+"""The size of those calls."""
+CALL_TIMEOUT: Final = 7.0
+"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit."""
+REVISION_JUMP: Final = 1_000_000_000
+"""How far `aisctl state go-on` and a restore raise the revision, so that no number is used twice."""
+
+TO_THE_END: Final = b"\0"
+"""As the `end` of a range: all keys from `key` on. An empty `end` selects only `key` itself."""
+
+
+class Error(IntEnum):
+    """Why a call has failed or a watch has ended. Only after TIMEOUT may a failed call have taken effect."""
+
+    EMPTY_KEY = 1
+    KEY_NOT_FOUND = 2
+    DUPLICATE_KEY = 3
+    TOO_MANY_OPERATIONS = 4
+    TOO_LARGE = 5
+    LEASE_NOT_FOUND = 6
+    LEASE_EXISTS = 7
+    TTL_TOO_LARGE = 8
+    VALUE_PROVIDED = 9
+    LEASE_PROVIDED = 10
+    COMPACTED = 11
+    FUTURE_REVISION = 12
+    NO_SPACE = 13
+    TOO_MANY_REQUESTS = 14
+    NO_QUORUM = 15
+    TIMEOUT = 16
+    UNSUPPORTED = 17
+    """The cluster has no quorum provider, or a node runs an older release."""
+
+
+class RefusedError(Exception):
+    """A request cannot be carried out, and has changed nothing."""
+
+    def __init__(self, error: Error) -> None:
+        super().__init__(error.name)
+        self.error = error
+
+
+class Entry(NamedTuple):
+    """A key and its value. In the event of a deletion, all but `key` and `mod_revision` are zero."""
+
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+
+class Event(NamedTuple):
+    """One change of one key."""
+
+    entry: Entry
+    previous: Entry | None
+
+    @property
+    def is_deletion(self) -> bool:
+        """True if the key was deleted, and not put."""
+        return self.entry.version == 0
+
+
+# Requests.
+
+
+class Range(NamedTuple):
+    """Read keys in their order. A `limit` or a `revision` of zero means all keys, and the newest revision."""
+
+    key: bytes
+    end: bytes = b""
+    limit: int = 0
+    revision: int = 0
+    keys_only: bool = False
+    count_only: bool = False
+
+
+class Put(NamedTuple):
+    """Write a key. With `keeps_value` or `keeps_lease`, the key must exist."""
+
+    key: bytes
+    value: bytes = b""
+    lease: int = 0
+    wants_previous: bool = False
+    keeps_value: bool = False
+    keeps_lease: bool = False
+
+
+class Delete(NamedTuple):
+    """Delete a range of keys."""
+
+    key: bytes
+    end: bytes = b""
+    wants_previous: bool = False
+
+
+class Target(IntEnum):
+    """What a comparison looks at. The numbers are etcd's."""
+
+    VERSION = 0
+    CREATE = 1
+    MOD = 2
+    VALUE = 3
+    LEASE = 4
+
+
+class Relation(IntEnum):
+    """How the key's property must relate to the operand. The numbers are etcd's."""
+
+    EQUAL = 0
+    GREATER = 1
+    LESS = 2
+    NOT_EQUAL = 3
+
+
+class Compare(NamedTuple):
+    """A condition on all keys of a range. The operand is `value` for Target.VALUE, and else `number`."""
+
+    key: bytes
+    target: Target
+    relation: Relation = Relation.EQUAL
+    number: int = 0
+    value: bytes = b""
+    end: bytes = b""
+
+
+class Txn(NamedTuple):
+    """Carry out `success` if all comparisons hold, and else `failure`, atomically and in one revision."""
+
+    compares: tuple[Compare, ...] = ()
+    success: tuple[Operation, ...] = ()
+    failure: tuple[Operation, ...] = ()
+
+
+class Compact(NamedTuple):
+    """Drop the history before a revision."""
+
+    revision: int
+
+
+class Advance(NamedTuple):
+    """Raise the revision by REVISION_JUMP from at least `revision`, drop the history and end all watches."""
+
+    revision: int
+
+
+class Grant(NamedTuple):
+    """Create a lease of `ttl` seconds. The store chooses the id if `lease` is zero."""
+
+    ttl: int
+    lease: int = 0
+
+
+class Revoke(NamedTuple):
+    """End a lease and delete its keys."""
+
+    lease: int
+
+
+class Renew(NamedTuple):
+    """Start a lease's time again. For an unknown lease, the answer has a `ttl` of zero."""
+
+    lease: int
+
+
+class TimeToLive(NamedTuple):
+    """Ask how long a lease will last. For an unknown lease, the answer has a `ttl` of -1."""
+
+    lease: int
+    wants_keys: bool = False
+
+
+class ListLeases(NamedTuple):
+    """Ask for the ids of all leases."""
+
+
+class Status(NamedTuple):
+    """Ask for the size of the store. All events up to the answer's revision are sent before the answer."""
+
+
+class Watch(NamedTuple):
+    """Follow the changes of a range from `revision` on, or from now if that is zero.
+
+    The answers to this call are `Done`, then any number of `Changes`, and at last a `Failure`.
+    """
+
+    key: bytes
+    end: bytes = b""
+    revision: int = 0
+    wants_previous: bool = False
+
+
+class Cancel(NamedTuple):
+    """End the watch that the call with this number has started. Its answers may still arrive before this one.
+    """
+
+    call: int
+
+
+Operation: TypeAlias = "Range | Put | Delete | Txn"
+LeaseRequest: TypeAlias = "Grant | Revoke | Renew | TimeToLive | ListLeases"
+Request: TypeAlias = "Operation | LeaseRequest | Compact | Advance | Status | Watch | Cancel"
+
+# Results.
+
+
+class Found(NamedTuple):
+    """The result of Range, Put or Delete: the keys that were read, or the previous ones if they were wanted.
+
+    `total` counts all keys of the range, whatever the limit. `revision` is the store's after this operation.
+    """
+
+    revision: int
+    total: int
+    entries: tuple[Entry, ...] = ()
+
+
+class Branch(NamedTuple):
+    """The result of Txn."""
+
+    succeeded: bool
+    results: tuple[Found | Branch, ...]
+
+
+class Lease(NamedTuple):
+    """The result of Grant, Renew and TimeToLive. `ttl` is the time that is left."""
+
+    lease: int
+    ttl: int
+    granted: int = 0
+    keys: tuple[bytes, ...] = ()
+
+
+class Leases(NamedTuple):
+    """The result of ListLeases."""
+
+    leases: tuple[int, ...]
+
+
+class Size(NamedTuple):
+    """The result of Status. `writes` counts the writing calls. The `coordinator` ends leases."""
+
+    keys: int
+    size: int
+    writes: int
+    compacted: int
+    coordinator: int
+
+
+class Done(NamedTuple):
+    """The result of Compact, Advance, Revoke, Cancel and Watch."""
+
+
+class Changes(NamedTuple):
+    """Events of a watch, in order. All events of one revision are in one answer."""
+
+    events: tuple[Event, ...]
+
+
+class Failure(NamedTuple):
+    """A failed call, or the end of a watch. With COMPACTED, `compacted` is the oldest readable revision."""
+
+    error: Error
+    compacted: int = 0
+
+
+Result: TypeAlias = "Found | Branch | Lease | Leases | Size | Done | Changes | Failure"
+
+
+class Header(NamedTuple):
+    """The state of the store for one answer. `term` never decreases for one `cluster`."""
+
+    cluster: int
+    nodeid: int
+    revision: int
+    term: int
+
+
+class Answer(NamedTuple):
+    """What the daemon sends for the call with the number that the client has chosen."""
+
+    call: int
+    header: Header
+    result: Result
+
+
+def prefix_end(prefix: bytes) -> bytes:
+    """Return the `end` of the range of all keys with this prefix."""
+    stem = prefix.rstrip(b"\xff")
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else TO_THE_END
+
+
+def is_in_range(key: bytes, first: bytes, end: bytes) -> bool:
+    """Return True if the range from `first` to `end` has this key."""
+    return key == first if not end else first <= key and (end == TO_THE_END or key < end)
