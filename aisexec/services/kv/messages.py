@@ -10,7 +10,7 @@ from aisexec.services.messages import exec_id
 
 SERVICE: Final = 25
 
-HEAD: Final = struct.Struct("<iiQ")
+HEAD: Final = struct.Struct("<i4xi4xQ")
 """The executive header, and the sequence number of the ring."""
 
 
