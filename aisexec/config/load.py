@@ -11,6 +11,7 @@ from aisexec.config.amf.grammar import parse as parse_amf
 from aisexec.config.amf.load import amf_path, read_amf
 from aisexec.config.checks import check_sections, check_values
 from aisexec.config.files import read_file
+from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
@@ -118,6 +119,7 @@ def load(
         problems.found.extend(_early(problem) for problem in reading.found)
         check_sections(root, problems)
         check_values(values, problems)
+        check_gateway(values, problems)
         is_enabled = values.one("amf").value("mode") == "enabled"
         if AMF_CONF not in contents and (path := amf_path(file, environ)) is not None:
             contents[AMF_CONF] = read_amf(path, problems if is_enabled else Problems())

@@ -6,3 +6,5 @@ look = text(default='', change=reload)
 lock = text(default='', change=reload)
 # May run administrative commands on services, such as move, lock and restart, and may view the cluster.
 order = text(default='', change=reload)
+# May use the key-value store, directly or through the gateway on loopback. Name the gateway's own user, too.
+store = text(default='', change=reload)

@@ -50,6 +50,7 @@ ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
     Right.LOOK: LOOK,
     Right.LOCK: {"lck": EVERYTHING},
     Right.ORDER: {**LOOK, "amf": frozenset({AmfRequest.ADMIN, *(LOOK["amf"] or ())})},
+    Right.STORE: {"kv": EVERYTHING},
 }
 
 Rights = frozenset[Right]

@@ -24,6 +24,7 @@ class Right(StrEnum):
     LOOK = "look"
     LOCK = "lock"
     ORDER = "order"
+    STORE = "store"
 
 
 class Principals(NamedTuple):

@@ -37,6 +37,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.blackbox",
         "aisexec_ipc.health",
         "aisexec_ipc.jobs",
+        "aisexec_ipc.kv",
         "aisexec_ipc.state_keys",
         "aisexec_ipc.structure",
         "aisexec_ipc.votes",
@@ -71,6 +72,11 @@ MAY_IMPORT: dict[str, set[str]] = {
     "tools.testing": {
         "aisexec.config", "aisexec_ipc.addresses", "aisexec_ipc.blackbox",
         "libais", "tools.lab",
+    },
+    # The gateway passes many calls at once to the daemon, without the client library's layers.
+    "tools.gateway": {
+        "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",
+        "aisexec_ipc.waiting",
     },
     # This command runs the simulator.
     "tools.aisctl.rehearse": {"aisexec.sim.rehearsal", "tools.aisctl"},

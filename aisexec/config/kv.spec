@@ -1,0 +1,14 @@
+# The key-value store and its etcd gateway. aisexec-gateway reads its keys when it starts.
+[kv]
+# A key of the store, such as Patroni's leader key. On two servers, the node whose name is the value of this
+# key wins the fence race.
+leader_key = text(default='', change=reload)
+# URLs on which aisexec-gateway listens, separated by spaces or commas, such as http://127.0.0.1:2379 or
+# https://0.0.0.0:2379. http is allowed only on loopback. Without a URL, the gateway is off.
+listen = text(default='', change=reload)
+# File with the gateway's certificate chain in PEM format. Required for https.
+tls_certificate = text(default='', change=reload)
+# File with the gateway's private key in PEM format. Required for https.
+tls_key = text(default='', change=reload)
+# File with the certificate authority that signs the certificates of clients. Required for https.
+tls_client_ca = text(default='', change=reload)
