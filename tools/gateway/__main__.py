@@ -1,0 +1,7 @@
+"""Run aisexec-gateway."""
+
+import sys
+
+from .command import main
+
+sys.exit(main())

@@ -1,0 +1,147 @@
+"""The table of the calls that the gateway serves, with their gRPC and JSON paths."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from aisexec_ipc import kv
+
+from . import operations
+from .calls import Call, Client, Exchange
+from .errors import NO_AUTHENTICATION, UNIMPLEMENTED, CallError
+from .messages import Fields
+from .store import Store
+from .watches import WatchStream
+
+ETCD_VERSION: Final = "3.5.13"
+"""Clients choose paths and features by it. From this one on, Kubernetes trusts progress requests."""
+CLUSTER_VERSION: Final = "3.5.0"
+
+
+class Method(NamedTuple):
+    """A call of the API. `request` and `response` name its messages."""
+
+    grpc_path: str
+    json_path: str
+    request: str
+    response: str
+    begin: Callable[[Store, Client], Call]
+    is_stream: bool = False
+
+
+def _no_fields(request: Any, result: Any) -> Fields:
+    return {}
+
+
+def _exchange(
+    ask: Callable[[Any], kv.Request], respond: Callable[[Any, Any], Fields] = _no_fields
+) -> Callable[[Store, Client], Call]:
+    return partial(Exchange, ask, lambda request, answer, client: respond(request, answer.result))
+
+
+def _lease(request: Any, lease: kv.Lease) -> Fields:
+    return {"ID": lease.lease, "TTL": lease.ttl}
+
+
+def _time_to_live(request: Any, lease: kv.Lease) -> Fields:
+    return {"ID": lease.lease, "TTL": lease.ttl, "grantedTTL": lease.granted, "keys": lease.keys}
+
+
+def _leases(request: Any, result: kv.Leases) -> Fields:
+    return {"leases": [{"ID": lease} for lease in result.leases]}
+
+
+def _ask_status(request: Any) -> kv.Status:
+    return kv.Status()
+
+
+def _status(request: Any, answer: Any, client: Client) -> Fields:
+    size: kv.Size = answer.result
+    return {
+        "version": ETCD_VERSION, "dbSize": size.size, "leader": size.coordinator, "raftIndex": size.writes,
+        "raftTerm": answer.header.term, "raftAppliedIndex": size.writes, "dbSizeInUse": size.size,
+    }  # fmt: skip
+
+
+def _members(request: Any, answer: kv.Answer, client: Client) -> Fields:
+    return {"members": client.members(answer.header.nodeid)}
+
+
+def _ask_alarms(request: Any) -> kv.Status:
+    if request.action:
+        raise CallError(UNIMPLEMENTED)
+    return kv.Status()
+
+
+def _authenticate(request: Any) -> kv.Request:
+    raise CallError(NO_AUTHENTICATION)
+
+
+STATUS: Final = Method(
+    "Maintenance/Status", "maintenance/status", "Empty", "StatusResponse",
+    partial(Exchange, _ask_status, _status),
+)  # fmt: skip
+WATCH: Final = Method("Watch/Watch", "watch", "WatchRequest", "WatchResponse", WatchStream, is_stream=True)
+METHODS: Final = (
+    Method(
+        "KV/Range", "kv/range", "RangeRequest", "RangeResponse",
+        _exchange(operations.range_request, operations.range_response),
+    ),
+    Method(
+        "KV/Put", "kv/put", "PutRequest", "PutResponse",
+        _exchange(operations.put_request, operations.put_response),
+    ),
+    Method(
+        "KV/DeleteRange", "kv/deleterange", "DeleteRangeRequest", "DeleteRangeResponse",
+        _exchange(operations.delete_request, operations.delete_response),
+    ),
+    Method(
+        "KV/Txn", "kv/txn", "TxnRequest", "TxnResponse",
+        _exchange(operations.txn_request, operations.txn_response),
+    ),
+    Method(
+        "KV/Compact", "kv/compaction", "CompactionRequest", "HeaderResponse",
+        _exchange(lambda request: kv.Compact(request.revision)),
+    ),
+    Method(
+        "Lease/LeaseGrant", "lease/grant", "LeaseGrantRequest", "LeaseResponse",
+        _exchange(lambda request: kv.Grant(request.TTL, request.ID), _lease),
+    ),
+    Method(
+        "Lease/LeaseKeepAlive", "lease/keepalive", "LeaseRequest", "LeaseResponse",
+        _exchange(lambda request: kv.Renew(request.ID), _lease), is_stream=True,
+    ),
+    Method(
+        "Lease/LeaseRevoke", "lease/revoke", "LeaseRequest", "HeaderResponse",
+        _exchange(lambda request: kv.Revoke(request.ID)),
+    ),
+    Method(
+        "Lease/LeaseTimeToLive", "lease/timetolive", "LeaseTimeToLiveRequest", "LeaseTimeToLiveResponse",
+        _exchange(lambda request: kv.TimeToLive(request.ID, request.keys), _time_to_live),
+    ),
+    Method(
+        "Lease/LeaseLeases", "lease/leases", "Empty", "LeaseLeasesResponse",
+        _exchange(lambda request: kv.ListLeases(), _leases),
+    ),
+    Method(
+        "Cluster/MemberList", "cluster/member/list", "Empty", "MemberListResponse",
+        partial(Exchange, _ask_status, _members),
+    ),
+    Method(
+        "Maintenance/Alarm", "maintenance/alarm", "AlarmRequest", "HeaderResponse", _exchange(_ask_alarms),
+    ),
+    Method("Auth/Authenticate", "auth/authenticate", "Empty", "HeaderResponse", _exchange(_authenticate)),
+    STATUS,
+    WATCH,
+)  # fmt: skip
+
+BY_GRPC_PATH: Final = {f"/etcdserverpb.{one.grpc_path}".encode(): one for one in METHODS}
+_ALSO_BELOW_KV: Final = ("lease/revoke", "lease/timetolive", "lease/leases")
+BY_JSON_PATH: Final = {
+    f"/{version}/{below}{one.json_path}".encode(): one
+    for one in METHODS
+    for version in ("v3", "v3beta")
+    for below in (("", "kv/") if one.json_path in _ALSO_BELOW_KV else ("",))
+}

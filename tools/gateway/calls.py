@@ -1,0 +1,85 @@
+"""One call of a client, whatever its encoding. No method here blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from aisexec_ipc import kv
+
+from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError, Status
+from .limits import STREAM_REQUESTS_MAX
+from .messages import Fields
+from .operations import header_fields
+from .store import Store
+
+
+class Client(Protocol):
+    """The JSON or gRPC side of a call. After its end, it ignores `send` and `end`."""
+
+    needs_leader: bool
+    """The client has asked to be told `no leader`, with the header hasleader."""
+
+    def send(self, answer: Fields) -> None:
+        """Queue an answer."""
+
+    def end(self, status: Status | None = None) -> None:
+        """End the call behind its answers. A `status` makes it fail."""
+
+    def members(self, nodeid: int) -> list[Fields]:
+        """Return the members with the URLs that suit this client. `nodeid` is that of this node."""
+
+
+class Call(Protocol):
+    """The store's side of a call."""
+
+    def on_request(self, request: Any) -> None:
+        """Take a request. Raises CallError."""
+
+    def on_last_request(self) -> None:
+        """Learn that the client will send no more."""
+
+    def close(self) -> None:
+        """Release what the call holds, because it has ended or its client has gone."""
+
+
+class Exchange:
+    """A call in which each request has one answer."""
+
+    def __init__(
+        self,
+        ask: Callable[[Any], kv.Request],
+        respond: Callable[[Any, Any, Client], Fields],
+        store: Store,
+        client: Client,
+    ) -> None:
+        self._ask, self._respond, self._store, self._client = ask, respond, store, client
+        self._unanswered = 0
+        self._has_all_requests = False
+        self._is_closed = False
+
+    def on_request(self, request: Any) -> None:
+        if self._unanswered >= STREAM_REQUESTS_MAX:
+            raise CallError(TOO_MANY_REQUESTS)
+        self._store.call(self._ask(request), lambda answer: self._on_answer(request, answer))
+        self._unanswered += 1
+
+    def on_last_request(self) -> None:
+        self._has_all_requests = True
+        if not self._unanswered:
+            self._client.end()
+
+    def close(self) -> None:
+        self._is_closed = True
+
+    def _on_answer(self, request: Any, answer: kv.Answer) -> None:
+        self._unanswered -= 1
+        if self._is_closed:
+            return
+        if isinstance(answer.result, kv.Failure):
+            self._client.end(OF_STORE[answer.result.error])
+            return
+        fields = self._respond(request, answer, self._client)
+        self._client.send({"header": header_fields(answer.header), **fields})
+        if self._has_all_requests and not self._unanswered:
+            self._client.end()

@@ -1,0 +1,108 @@
+"""Serve etcd's API version 3, as JSON and gRPC, from the cluster's key-value store.
+
+It listens on the URLs of kv.listen in corosync.conf. For a trial beside a running daemon:
+
+    aisexec-gateway --listen http://127.0.0.1:2379      # or: python -m tools.gateway --listen ...
+
+AISEXEC_SOCKET_DIR selects a daemon of `aisexec --dev`. Each URL is printed once it is served; port 0 picks a
+free port. Without TLS, it admits root, its own user and the users of rights.store.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import os
+import resource
+import signal
+import sys
+from importlib.util import find_spec
+from typing import Final
+
+import gevent
+
+from aisexec.config.gateway import Gateway, read_gateway
+from aisexec.config.load import DEFAULT_PATH, config_path
+from aisexec.config.problems import Problems
+from aisexec.version import VERSION
+
+from .access import tls_context
+from .limits import CONNECTIONS_MAX, HANDSHAKES_MAX
+from .log import PROGRAM, log
+from .store import Store
+
+EXIT_FAILURE: Final = 1
+EXIT_CONFIG: Final = os.EX_CONFIG
+"""The unit does not restart the gateway after this status."""
+FILES_NEEDED: Final = 2 * (CONNECTIONS_MAX + HANDSHAKES_MAX)
+
+
+class StartError(Exception):
+    """The gateway cannot start until an operator changes something."""
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(PROGRAM, description=__doc__.splitlines()[0], allow_abbrev=False)
+    add = parser.add_argument
+    add("-c", "--config", metavar="FILE", help=f"configuration file (default: {DEFAULT_PATH})")
+    listen = "listen on this URL instead of those of kv.listen; repeatable"
+    add("--listen", action="append", default=[], metavar="URL", help=listen)
+    add("-V", "--version", action="version", version=f"{PROGRAM} {VERSION}")
+    return parser
+
+
+def _settings(option: str | None, urls: list[str]) -> Gateway:
+    path, problems = config_path(option), Problems()
+    is_optional = bool(urls) and path == DEFAULT_PATH and not os.path.exists(path)
+    try:
+        settings = read_gateway(None if is_optional else path, " ".join(urls), problems)
+    except (OSError, ValueError) as error:
+        reason = getattr(error, "strerror", None) or error
+        raise StartError(f"cannot read {path}: {reason}; let this user read it, or use -c FILE") from None
+    if problems.errors:
+        raise StartError("\n".join(map(str, problems.errors)))
+    if not settings.listeners:
+        raise StartError(f"the gateway is off: set kv.listen in {path}, or use --listen URL")
+    return settings
+
+
+def _serve(settings: Gateway) -> int:
+    if not all(map(find_spec, ("h2", "google"))) or not find_spec("google.protobuf"):
+        raise StartError("the packages h2 and protobuf are missing: pip install 'aisexec[gateway]'")
+    from .server import Server
+
+    try:
+        context = tls_context(settings) if any(one.has_tls for one in settings.listeners) else None
+    except OSError as error:
+        files = f"{settings.certificate}, {settings.key} and {settings.client_ca}"
+        raise StartError(f"cannot use {files} for TLS: {error}; can this user read them?") from None
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(FILES_NEEDED, hard)), hard))
+    store = Store()
+    server = Server(settings, context, store)
+    jobs = [gevent.spawn(store.run), gevent.spawn(server.run)]
+    for number in (signal.SIGTERM, signal.SIGINT):
+        gevent.signal_handler(number, jobs[0].kill)
+    store.has_tried.wait()
+    for listener in settings.listeners:
+        try:
+            print(f"{PROGRAM}: {server.listen(listener)}", flush=True)
+        except OSError as error:
+            log(f"cannot listen on {listener.address} port {listener.port}: {error.strerror}")
+            return EXIT_FAILURE
+    gc.freeze()
+    return 0 if gevent.joinall(jobs, count=1)[0].successful() else EXIT_FAILURE
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Run the command; see aisexec-gateway(8)."""
+    options = _parser().parse_args(arguments)
+    try:
+        return _serve(_settings(options.config, options.listen))
+    except StartError as error:
+        log(str(error))
+        return EXIT_CONFIG
+
+
+if __name__ == "__main__":
+    sys.exit(main())

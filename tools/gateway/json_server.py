@@ -1,0 +1,190 @@
+"""Serves the API as JSON over HTTP/1.1."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+
+import gevent
+from gevent.event import Event
+
+from . import api, json_codec
+from .access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
+from .api import Method
+from .errors import BACKLOG, UNIMPLEMENTED, CallError, Code, Status
+from .http_reader import Head, Reader
+from .json_codec import dumps
+from .limits import STREAM_BYTES_MAX
+from .messages import Fields
+from .peer import Peer
+
+_HTTP_STATUS: Final = {
+    Code.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,
+    Code.NOT_FOUND: HTTPStatus.NOT_FOUND,
+    Code.PERMISSION_DENIED: HTTPStatus.FORBIDDEN,
+    Code.RESOURCE_EXHAUSTED: HTTPStatus.TOO_MANY_REQUESTS,
+    Code.FAILED_PRECONDITION: HTTPStatus.BAD_REQUEST,
+    Code.OUT_OF_RANGE: HTTPStatus.BAD_REQUEST,
+    Code.UNIMPLEMENTED: HTTPStatus.NOT_IMPLEMENTED,
+    Code.UNAVAILABLE: HTTPStatus.SERVICE_UNAVAILABLE,
+}
+_HEADS: Final = {
+    one: f"HTTP/1.1 {one.value} {one.phrase}\r\nContent-Type: application/json\r\n".encode()
+    for one in (HTTPStatus.OK, *_HTTP_STATUS.values())
+}
+_CLOSE: Final = b"Connection: close\r\n"
+
+
+def _response(status: HTTPStatus, body: bytes, *, is_last: bool) -> bytes:
+    return b"%b%bContent-Length: %d\r\n\r\n%b" % (_HEADS[status], _CLOSE * is_last, len(body), body)
+
+
+def _error_response(status: Status, *, is_last: bool) -> bytes:
+    body = dumps({"error": status.text, "message": status.text, "code": int(status.code)})
+    return _response(_HTTP_STATUS[status.code], body.encode(), is_last=is_last)
+
+
+def _chunk(data: bytes) -> bytes:
+    return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+class JsonCall:
+    """Collects the answers of one call. It implements `Client`."""
+
+    def __init__(self, peer: Peer, head: Head, method: Method) -> None:
+        self._peer, self._head, self._method = peer, head, method
+        self.needs_leader = head.headers.get(b"grpc-metadata-hasleader") == b"true"
+        self._answers: list[bytes] = []
+        self._held = 0
+        self._has_news = Event()
+        self._has_ended = False
+        self._status: Status | None = None
+
+    def send(self, answer: Fields) -> None:
+        if self._has_ended:
+            return
+        value = json_codec.to_json(self._method.response, answer)
+        data = (dumps({"result": value}) + "\n" if self._method.is_stream else dumps(value)).encode()
+        if self._held > STREAM_BYTES_MAX or not self._peer.budget.allows(self._held, len(data)):
+            self.end(BACKLOG)
+            return
+        self._answers.append(data)
+        self._hold(len(data))
+        self._has_news.set()
+
+    def end(self, status: Status | None = None) -> None:
+        if not self._has_ended:
+            self._has_ended, self._status = True, status
+            self._has_news.set()
+
+    def members(self, nodeid: int) -> list[Fields]:
+        return self._peer.members(nodeid, self._head.headers.get(b"host", b""))
+
+    def _hold(self, size: int) -> None:
+        self._held += size
+        self._peer.budget.used += size
+
+    def run(self, body: bytes) -> bool:
+        """Carry out the call and answer it. Return True if the connection can take another."""
+        call = self._method.begin(self._peer.store, self)
+        try:
+            try:
+                for request in json_codec.requests(self._method.request, body):
+                    call.on_request(request)
+                    if not self._method.is_stream:
+                        break
+                call.on_last_request()
+            except CallError as error:
+                self.end(error.status)
+            if self._method is api.WATCH:
+                self._stream()
+                return False
+            while not self._has_ended:
+                self._wait()
+            self._peer.send(self._whole_response())
+            return not self._head.is_last
+        finally:
+            self.end()
+            call.close()
+            self._hold(-self._held)
+
+    def _wait(self) -> None:
+        self._has_news.wait()
+        self._has_news.clear()
+
+    def _whole_response(self) -> bytes:
+        is_last = self._head.is_last
+        if self._head.path == b"/health":
+            if self._status is None:
+                return _response(HTTPStatus.OK, b'{"health":"true"}', is_last=is_last)
+            health = dumps({"health": "false", "reason": self._status.text})
+            return _response(HTTPStatus.SERVICE_UNAVAILABLE, health.encode(), is_last=is_last)
+        if self._status is not None:
+            return _error_response(self._status, is_last=is_last)
+        return _response(HTTPStatus.OK, b"".join(self._answers), is_last=is_last)
+
+    def _stream(self) -> None:
+        """Send each answer as one chunk, which some clients rely on, until the call ends."""
+        listener = gevent.spawn(self._await_hang_up)
+        try:
+            self._wait()
+            if not self._answers and self._status is not None:
+                self._peer.send(_error_response(self._status, is_last=True))
+                return
+            self._peer.send(_HEADS[HTTPStatus.OK] + _CLOSE + b"Transfer-Encoding: chunked\r\n\r\n")
+            while self._answers or not self._has_ended:
+                answers, self._answers = self._answers, []
+                self._peer.send(b"".join(map(_chunk, answers)))
+                self._hold(-sum(map(len, answers)))
+                if not self._has_ended:
+                    self._wait()
+            if self._status is not None:
+                code, text = self._status
+                error = {"grpc_code": int(code), "http_code": int(_HTTP_STATUS[code]), "code": int(code)}
+                self._peer.send(_chunk(dumps({"error": {**error, "message": text}}).encode() + b"\n"))
+            self._peer.send(_chunk(b""))
+        finally:
+            listener.kill()
+
+    def _await_hang_up(self) -> None:
+        with suppress(OSError):
+            self._peer.receive()  # data is as wrong here as the end of the connection
+        self.end()
+
+
+def _check_access(peer: Peer, head: Head) -> None:
+    if peer.refusal is not None:
+        raise CallError(peer.refusal)
+    # A browser of an admitted user reaches loopback for any page, and may hold a certificate.
+    if b"origin" in head.headers:
+        raise CallError(FROM_BROWSER)
+    if not peer.has_tls and not is_loopback_host(head.headers.get(b"host", b"")):
+        raise CallError(FOREIGN_HOST)
+
+
+def _serve_request(peer: Peer, reader: Reader) -> bool:
+    """Answer one request. Return True if the connection can take another."""
+    head = reader.head()
+    _check_access(peer, head)
+    body = reader.body(head)
+    if head.verb == b"POST" and head.path in api.BY_JSON_PATH:
+        return JsonCall(peer, head, api.BY_JSON_PATH[head.path]).run(body)
+    if (head.verb, head.path) == (b"GET", b"/health"):
+        return JsonCall(peer, head, api.STATUS).run(b"")
+    if (head.verb, head.path) != (b"GET", b"/version"):
+        raise CallError(UNIMPLEMENTED)
+    versions = dumps({"etcdserver": api.ETCD_VERSION, "etcdcluster": api.CLUSTER_VERSION})
+    peer.send(_response(HTTPStatus.OK, versions.encode(), is_last=head.is_last))
+    return not head.is_last
+
+
+def serve_json(peer: Peer, received: bytes) -> None:
+    """Serve a connection that has begun with these bytes. Raises OSError when it breaks."""
+    reader = Reader(peer, received)
+    try:
+        while _serve_request(peer, reader):
+            pass
+    except CallError as error:
+        peer.send(_error_response(error.status, is_last=True))
+        peer.linger()

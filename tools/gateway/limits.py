@@ -1,0 +1,41 @@
+"""The limits of the gateway. docs/operating/etcd-gateway.md lists them."""
+
+from typing import Final
+
+CONNECTIONS_MAX: Final = 1000
+"""The connections of admitted clients."""
+HANDSHAKES_MAX: Final = 256
+"""The connections that are not admitted yet. A new one displaces the oldest."""
+HANDSHAKE_TIMEOUT: Final = 5.0
+REQUEST_TIMEOUT: Final = 30.0
+"""The seconds for the rest of a JSON request, once its first byte has arrived."""
+IDLE_TIMEOUT: Final = 600.0
+"""The seconds between two JSON requests of a connection."""
+SEND_TIMEOUT: Final = 30.0
+"""The seconds for which a client may leave its socket full."""
+HEADER_BYTES_MAX: Final = 16 * 1024
+BODY_BYTES_MAX: Final = 2 * 1024 * 1024
+"""A JSON body or a gRPC message. The store's own limit is lower, but base64 needs the room."""
+STREAMS_MAX: Final = 1000
+"""The open gRPC calls of one connection."""
+RESETS_MAX: Final = 2 * STREAMS_MAX
+"""The gRPC calls that one connection may cancel in a second."""
+STREAM_REQUESTS_MAX: Final = 2000
+"""The unanswered requests on one watch or keep-alive stream."""
+STREAM_WATCHES_MAX: Final = 2000
+STREAM_BYTES_MAX: Final = 32 * 1024 * 1024
+"""A stream ends if this much still waits for its client when the next answer is due."""
+BUFFERED_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The unfinished requests and unsent answers of all clients. Beyond it, only small ones pass."""
+SMALL_BYTES: Final = 16 * 1024
+
+
+class Budget:
+    """Counts the bytes that the gateway holds for its clients."""
+
+    def __init__(self) -> None:
+        self.used = 0
+
+    def allows(self, held: int, more: int) -> bool:
+        """Return True if a request or a stream that holds `held` bytes may take `more`."""
+        return held + more <= SMALL_BYTES or self.used + more <= BUFFERED_BYTES_MAX

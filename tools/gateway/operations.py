@@ -1,0 +1,168 @@
+"""Translates etcd's Range, Put, DeleteRange and Txn into the store's requests, and their results back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Any, Final
+
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Entry, Error, Header
+
+from .errors import INVALID_SORT, OF_STORE, CallError, invalid
+from .messages import ENUMS, ONEOF, Fields
+
+_DESCEND: Final = ENUMS["SortOrder"].index("DESCEND")
+_BY_VALUE: Final = ENUMS["SortTarget"].index("VALUE")
+_SORT_KEYS: Final = tuple(map(attrgetter, ("key", "version", "create_revision", "mod_revision", "value")))
+_OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
+"""The operand's field for each kv.Target."""
+_LIMIT_MAX: Final = kv.KEYS_MAX
+
+
+def header_fields(header: Header) -> Fields:
+    """Return the header of an answer."""
+    cluster, nodeid, revision, term = header
+    return {"cluster_id": cluster, "member_id": nodeid, "revision": revision, "raft_term": term}
+
+
+def entry_fields(entry: Entry) -> Fields:
+    """Return a KeyValue."""
+    key, value, created, modified, version, lease = entry
+    return {
+        "key": key, "create_revision": created, "mod_revision": modified, "version": version, "value": value,
+        "lease": lease,
+    }  # fmt: skip
+
+
+def _has_filter(request: Any) -> bool:
+    return bool(
+        request.min_mod_revision
+        or request.max_mod_revision
+        or request.min_create_revision
+        or request.max_create_revision
+    )
+
+
+def range_request(request: Any) -> kv.Range:
+    """Ask for all that is needed to filter and sort. One key beyond the limit tells if there are more."""
+    order, target = request.sort_order, request.sort_target
+    if not (0 <= order <= _DESCEND and 0 <= target <= _BY_VALUE):
+        raise CallError(INVALID_SORT)
+    # With a target but no order, etcd too sorts only the keys within the limit.
+    needs_all = order == _DESCEND or (order and target) or _has_filter(request)
+    limit = 0 if needs_all or request.limit <= 0 else min(request.limit, _LIMIT_MAX) + 1
+    keys_only = request.keys_only and target != _BY_VALUE
+    return kv.Range(request.key, request.range_end, limit, request.revision, keys_only, request.count_only)
+
+
+def _is_within(revision: int, lowest: int, highest: int) -> bool:
+    return revision >= lowest and (not highest or revision <= highest)
+
+
+def range_response(request: Any, found: kv.Found) -> Fields:
+    """Filter, sort and cut what the store has found."""
+    entries: Sequence[Entry] = found.entries
+    if _has_filter(request):
+        modified = request.min_mod_revision, request.max_mod_revision
+        created = request.min_create_revision, request.max_create_revision
+        entries = [
+            one
+            for one in entries
+            if _is_within(one.mod_revision, *modified) and _is_within(one.create_revision, *created)
+        ]
+    if request.sort_target or request.sort_order == _DESCEND:
+        entries = sorted(entries, key=_SORT_KEYS[request.sort_target], reverse=request.sort_order == _DESCEND)
+    has_more = 0 < request.limit < len(entries)
+    kvs = list(map(entry_fields, entries[: request.limit] if has_more else entries))
+    if request.keys_only:
+        for one in kvs:
+            del one["value"]
+    return {"kvs": kvs, "more": has_more, "count": found.total}
+
+
+def put_request(request: Any) -> kv.Put:
+    """Translate a PutRequest."""
+    return kv.Put(
+        request.key, request.value, request.lease, request.prev_kv, request.ignore_value, request.ignore_lease
+    )
+
+
+def put_response(request: Any, found: kv.Found) -> Fields:
+    """Return a PutResponse without its header."""
+    return {"prev_kv": entry_fields(found.entries[0])} if found.entries else {}
+
+
+def delete_request(request: Any) -> kv.Delete:
+    """Translate a DeleteRangeRequest."""
+    return kv.Delete(request.key, request.range_end, request.prev_kv)
+
+
+def delete_response(request: Any, found: kv.Found) -> Fields:
+    """Return a DeleteRangeResponse without its header."""
+    return {"deleted": found.total, "prev_kvs": list(map(entry_fields, found.entries))}
+
+
+def _compare(compare: Any) -> kv.Compare:
+    try:
+        target, relation = kv.Target(compare.target), kv.Relation(compare.result)
+    except ValueError:
+        raise invalid("unknown target or result in a comparison") from None
+    if target is kv.Target.VALUE:
+        return kv.Compare(compare.key, target, relation, 0, compare.value, compare.range_end)
+    number = getattr(compare, _OPERANDS[target])
+    return kv.Compare(compare.key, target, relation, number, b"", compare.range_end)
+
+
+class _TxnReader:
+    """Translates one transaction, and stops early if it has too many levels or items."""
+
+    def __init__(self) -> None:
+        self._items = 0
+
+    def txn(self, request: Any, depth: int) -> kv.Txn:
+        self._items += len(request.compare) + len(request.success) + len(request.failure)
+        if depth >= kv.DEPTH_MAX or self._items > kv.ITEMS_MAX:
+            raise CallError(OF_STORE[Error.TOO_MANY_OPERATIONS])
+        return kv.Txn(
+            tuple(map(_compare, request.compare)),
+            tuple([self._operation(one, depth) for one in request.success]),
+            tuple([self._operation(one, depth) for one in request.failure]),
+        )
+
+    def _operation(self, operation: Any, depth: int) -> kv.Operation:
+        match operation.WhichOneof(ONEOF):
+            case "request_range":
+                return range_request(operation.request_range)
+            case "request_put":
+                return put_request(operation.request_put)
+            case "request_delete_range":
+                return delete_request(operation.request_delete_range)
+            case "request_txn":
+                return self.txn(operation.request_txn, depth + 1)
+        raise CallError(OF_STORE[Error.KEY_NOT_FOUND])  # etcd's answer to an empty operation
+
+
+def txn_request(request: Any) -> kv.Txn:
+    """Translate a TxnRequest."""
+    return _TxnReader().txn(request, 0)
+
+
+def txn_response(request: Any, branch: kv.Branch) -> Fields:
+    """Return a TxnResponse without its header."""
+    responses = []
+    operations = request.success if branch.succeeded else request.failure
+    for operation, result in zip(operations, branch.results, strict=True):
+        asked = operation.WhichOneof(ONEOF)
+        name, respond = _RESPONSES[asked]
+        header = {"revision": result.revision} if isinstance(result, kv.Found) else {}
+        responses.append({name: {"header": header, **respond(getattr(operation, asked), result)}})
+    return {"succeeded": branch.succeeded, "responses": responses}
+
+
+_RESPONSES: Final[dict[str, tuple[str, Any]]] = {
+    "request_range": ("response_range", range_response),
+    "request_put": ("response_put", put_response),
+    "request_delete_range": ("response_delete_range", delete_response),
+    "request_txn": ("response_txn", txn_response),
+}

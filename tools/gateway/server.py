@@ -1,0 +1,119 @@
+"""Accepts connections, admits their clients, and hands each connection to its protocol."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import time
+from functools import partial
+from typing import Any, Final
+
+import gevent
+import gevent.socket
+from gevent.server import StreamServer
+
+from aisexec.config.gateway import Gateway, Listener
+
+from .access import user_refusal
+from .errors import TOO_MANY_REQUESTS
+from .grpc_server import PREFACE, GrpcConnection
+from .json_server import serve_json
+from .limits import CONNECTIONS_MAX, HANDSHAKES_MAX, IDLE_TIMEOUT, Budget
+from .log import log_rarely
+from .peer import Peer
+from .store import Store
+
+BACKLOG: Final = 1024
+TICK: Final = 0.5
+_TCP_OPTIONS: Final = (
+    (socket.TCP_NODELAY, 1),
+    # Notice within a minute that the machine of an idle watcher has gone.
+    (socket.TCP_KEEPIDLE, 30),
+    (socket.TCP_KEEPINTVL, 10),
+    (socket.TCP_KEEPCNT, 3),
+)
+
+
+class Server:
+    """Clients that are not admitted have places of their own, so they cannot displace admitted ones."""
+
+    def __init__(self, settings: Gateway, context: ssl.SSLContext | None, store: Store) -> None:
+        self._settings, self._context, self._store = settings, context, store
+        self._budget = Budget()
+        self._unadmitted: dict[Peer, Any] = {}
+        """The greenlet of each connection, oldest first."""
+        self._admitted: dict[Peer, Any] = {}
+
+    def listen(self, listener: Listener) -> str:
+        """Begin to accept connections, and return the URL. Raises OSError."""
+        family = socket.AF_INET6 if ":" in listener.address else socket.AF_INET
+        sock = gevent.socket.socket(family)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        sock.bind((listener.address, listener.port))
+        sock.listen(BACKLOG)
+        sock.setblocking(False)
+        StreamServer(sock, partial(self._on_connection, listener)).start()
+        host = f"[{listener.address}]" if family == socket.AF_INET6 else listener.address
+        return f"{'https' if listener.has_tls else 'http'}://{host}:{sock.getsockname()[1]}"
+
+    def run(self) -> None:
+        """Enforce the deadlines of all connections, for ever. This spares each call a timer of its own."""
+        while True:
+            gevent.sleep(TICK)
+            now = time.monotonic()
+            for peer, greenlet in (self._unadmitted | self._admitted).items():
+                if peer.is_overdue(now):
+                    greenlet.kill(block=False)
+                elif peer.on_tick is not None:
+                    peer.on_tick(now)
+
+    def _on_connection(self, listener: Listener, sock: Any, address: tuple[Any, ...]) -> None:
+        if len(self._unadmitted) >= HANDSHAKES_MAX:
+            log_rarely("Closing the oldest handshake", f"{HANDSHAKES_MAX} are under way")
+            self._unadmitted.pop(next(iter(self._unadmitted))).kill(block=False)
+        peer = Peer(sock, self._settings, self._store, self._budget, has_tls=listener.has_tls)
+        self._unadmitted[peer] = gevent.getcurrent()
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            for option, value in _TCP_OPTIONS:
+                sock.setsockopt(socket.IPPROTO_TCP, option, value)
+            self._serve(peer, address[0])
+        except OSError:
+            pass  # the client has gone
+        finally:
+            self._unadmitted.pop(peer, None)
+            self._admitted.pop(peer, None)
+            peer.sock.close()
+
+    def _serve(self, peer: Peer, address: str) -> None:
+        if peer.has_tls:
+            self._shake_hands(peer, address)
+        else:
+            peer.refusal = user_refusal(peer.sock, self._settings)
+        if peer.refusal is not None:
+            log_rarely("Refused a local client", peer.refusal.text)
+        elif len(self._admitted) >= CONNECTIONS_MAX:
+            peer.refusal = TOO_MANY_REQUESTS
+            log_rarely("Refused a connection", f"{CONNECTIONS_MAX} are open")
+        else:
+            self._unadmitted.pop(peer, None)
+            self._admitted[peer] = gevent.getcurrent()
+            peer.allow(IDLE_TIMEOUT)
+        received = b""
+        while len(received) < len(PREFACE):
+            received += peer.receive()
+        if received.startswith(PREFACE):
+            GrpcConnection(peer).serve(received)
+        else:
+            serve_json(peer, received)
+
+    def _shake_hands(self, peer: Peer, address: str) -> None:
+        assert self._context is not None
+        peer.sock = self._context.wrap_socket(peer.sock, server_side=True, do_handshake_on_connect=False)
+        try:
+            peer.sock.do_handshake()
+        except ssl.SSLError as error:
+            log_rarely("TLS handshake failed", f"client {address}: {error}")
+            raise

@@ -1,0 +1,197 @@
+"""The gateway's one connection to the daemon, which carries the calls of all clients at once."""
+
+from __future__ import annotations
+
+import errno
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeAlias
+
+import gevent
+from gevent.event import Event
+
+from aisexec_ipc import kv
+from aisexec_ipc.client import Connection, IpcError, connect
+from aisexec_ipc.kv import Answer, Error, Failure, Header
+from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.waiting import GeventWaiter
+
+from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError
+from .log import log
+
+RECONNECT_INTERVAL: Final = 0.1
+RING_FULL_PAUSE: Final = 0.001
+SILENCE_MAX: Final = kv.CALL_TIMEOUT + 2.0
+"""The daemon answers each call within CALL_TIMEOUT. After this time, it counts as hung."""
+PROBE_INTERVAL: Final = 2.0
+"""While there are watches but no calls, the daemon is asked this often, so that a hang ends the watches."""
+EVENTS_PER_TURN: Final = 256
+
+Callback: TypeAlias = Callable[[Answer], None]
+"""It runs in the greenlet that reads all answers, so it must not block."""
+
+
+class Pending(NamedTuple):
+    """A call without an answer."""
+
+    callback: Callback
+    since: float
+    size: int
+    is_watch: bool
+
+
+class Store:
+    """Sends calls and passes on their answers. A call is never sent twice."""
+
+    def __init__(self) -> None:
+        self._is_connected = False
+        self.has_tried = Event()
+        """Set once the first attempt to connect has ended."""
+        self._last_number = 0
+        self._pending: dict[int, Pending] = {}
+        self._pending_bytes = 0
+        self._watches: dict[int, Callback] = {}
+        self._unsent: deque[bytes] = deque()
+        self._has_unsent = Event()
+
+    def call(self, request: kv.Request, callback: Callback) -> int:
+        """Start a call and return its number, without blocking. Raises CallError."""
+        if not self._is_connected:
+            raise CallError(OF_STORE[Error.NO_QUORUM])
+        if len(self._pending) >= kv.CALLS_MAX or self._pending_bytes >= kv.CALL_BYTES_MAX:
+            raise CallError(TOO_MANY_REQUESTS)
+        return self._enqueue(request, callback)
+
+    def cancel(self, watch: int) -> None:
+        """End a watch. Its callback is not called again."""
+        if watch in self._pending:
+            self._pending[watch] = self._pending[watch]._replace(callback=_ignore, is_watch=False)
+        elif self._watches.pop(watch, None) is None:
+            return
+        self._enqueue(kv.Cancel(watch), _ignore)
+
+    def _enqueue(self, request: kv.Request, callback: Callback) -> int:
+        number = self._last_number = self._last_number + 1
+        try:
+            message = pack_call(number, request)
+        except kv.RefusedError as refusal:
+            raise CallError(OF_STORE[refusal.error]) from None
+        self._pending[number] = Pending(callback, time.monotonic(), len(message), type(request) is kv.Watch)
+        self._pending_bytes += len(message)
+        self._unsent.append(message)
+        self._has_unsent.set()
+        return number
+
+    def run(self) -> None:
+        """Stay connected to the daemon, for ever."""
+        logged = ""
+        while True:
+            try:
+                connection = connect(kv.SERVICE_NAME, timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter())
+            except IpcError as error:
+                if str(error) != logged:
+                    logged = str(error)
+                    is_denied = error.errno == errno.EACCES
+                    reason = "add this user to rights.store in corosync.conf" if is_denied else error.strerror
+                    log(f"Cannot connect to the daemon; retrying: {reason}")
+            else:
+                logged = ""
+                log("Connected to the daemon")
+                log(f"Lost the connection to the daemon: {self._serve(connection)}")
+            self.has_tried.set()
+            gevent.sleep(RECONNECT_INTERVAL)
+
+    def _serve(self, connection: Connection) -> str:
+        """Use a connection until it fails, and return the reason."""
+        self._is_connected = True
+        self.has_tried.set()
+        jobs = [gevent.spawn(_until_lost, job, connection) for job in (self._send, self._read, self._probe)]
+        try:
+            first = gevent.joinall(jobs, count=1)[0]
+        finally:
+            self._is_connected = False
+            gevent.killall(jobs)
+            connection.close()
+        self._fail_all()
+        return str(first.value or first.exception)
+
+    def _fail_all(self) -> None:
+        pending, watches = self._pending, self._watches
+        self._pending, self._watches, self._pending_bytes = {}, {}, 0
+        self._unsent.clear()
+        unknown = Header(0, 0, 0, 0)
+        for number, one in pending.items():
+            one.callback(Answer(number, unknown, Failure(Error.TIMEOUT)))
+        for number, callback in watches.items():
+            callback(Answer(number, unknown, Failure(Error.NO_QUORUM)))
+
+    def _send(self, connection: Connection) -> None:
+        unsent = self._unsent
+        while True:
+            self._has_unsent.wait()
+            self._has_unsent.clear()
+            while unsent:
+                try:
+                    connection.send(unsent[0])
+                    unsent.popleft()
+                except IpcError as error:
+                    if error.errno != errno.EAGAIN:
+                        raise
+                    gevent.sleep(RING_FULL_PAUSE)
+
+    def _read(self, connection: Connection) -> None:
+        assembler, hub = Assembler(), gevent.get_hub()
+        readable = hub.loop.io(connection.fileno(), 1)
+        try:
+            while True:
+                hub.wait(readable)
+                taken = 0
+                while taken < EVENTS_PER_TURN and (event := connection.take_event()) is not None:
+                    taken += 1
+                    if (answer := assembler.feed(event)) is not None:
+                        self._on_answer(answer)
+                if taken:
+                    connection.acknowledge()
+                else:
+                    connection.wait_event(0)  # raises IpcError if the daemon has gone
+        finally:
+            readable.close()
+
+    def _on_answer(self, answer: Answer) -> None:
+        number, has_failed = answer.call, type(answer.result) is Failure
+        pending = self._pending.pop(number, None)
+        if pending is not None:
+            self._pending_bytes -= pending.size
+            if pending.is_watch and not has_failed:
+                self._watches[number] = pending.callback
+            pending.callback(answer)
+        elif (callback := self._watches.get(number)) is not None:
+            if has_failed:
+                del self._watches[number]
+            callback(answer)
+
+    def _probe(self, connection: Connection) -> None:
+        suspect = None
+        while True:
+            gevent.sleep(PROBE_INTERVAL if suspect is None else RECONNECT_INTERVAL)
+            oldest = next(iter(self._pending.values()), None)
+            if oldest is None and self._watches:
+                self._enqueue(kv.Status(), _ignore)
+            if oldest is not None and oldest is suspect:
+                raise IpcError(errno.ETIME, f"it has not answered for {SILENCE_MAX:g} s")
+            # Look twice: if this process was paused itself, the answer is already waiting.
+            is_overdue = oldest is not None and time.monotonic() - oldest.since > SILENCE_MAX
+            suspect = oldest if is_overdue else None
+
+
+def _until_lost(job: Callable[[Connection], None], connection: Connection) -> str | None:
+    try:
+        job(connection)
+    except IpcError as error:
+        return error.strerror
+    return None
+
+
+def _ignore(answer: Answer) -> None:
+    """Drop an answer for which no client waits."""
