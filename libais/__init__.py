@@ -3,14 +3,14 @@
     with libais.connect() as cluster, cluster.lock("nightly-report"):
         ...
 
-`connect` and `aconnect` give locks, leader election, queues, settings, events, groups and membership; see
-docs/programming/python.md.  They are built on the services' handles, which offer every call.
+`connect` and `aconnect` give locks, leader election, a key-value store, queues, settings, events, groups and
+membership; see docs/programming/python.md.  They are built on the services' handles, which offer every call.
 
 Each service is a module.  These also work with corosync: `cpg` (process groups), `cmap` (keys and values),
 `cfg` (configuration and shutdown), `quorum`, `votequorum` and `sam` (process supervision).  These need
 aisexec: `amf` and `amf_admin` (failover), `lck` (locks and leader election), `ckpt` (replicated state), `msg`
-(queues), `evt` (publish and subscribe), `clm` (membership) and `evs` (extended virtual synchrony).  The
-exceptions are in `libais.errors`.
+(queues), `kv` (key-value store), `evt` (publish and subscribe), `clm` (membership) and `evs` (extended
+virtual synchrony).  The exceptions are in `libais.errors`.
 """
 
 from __future__ import annotations

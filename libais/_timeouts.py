@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import math
 import time
 from collections.abc import Iterator
 from enum import Enum, auto
@@ -71,6 +72,12 @@ def check_seconds(seconds: float | None) -> None:
     """Raise ValueError unless `seconds` is a valid timeout."""
     if seconds is not None and not seconds >= 0:
         raise ValueError(f"the timeout is {seconds}; it must be None, or 0 or more seconds")
+
+
+def end_of(seconds: float | None) -> float:
+    """Return the monotonic time at which a timeout ends.  Raises ValueError if it is invalid."""
+    check_seconds(seconds)
+    return math.inf if seconds is None else time.monotonic() + seconds
 
 
 @contextlib.contextmanager

@@ -33,3 +33,8 @@ SHARED_MEMORY_ATTEMPTS: Final = 16
 
 # The limit of sam.Handle.data_store.  The supervisor keeps the data in memory.
 SAM_DATA_MAX: Final = 64 * 1024 * 1024
+
+# The unread events of one watch of the key-value store, and their size.  Beyond either, the watch pauses
+# until the program has read half of them, and then continues from the store's history.
+KV_WATCH_EVENTS_MAX: Final = 10_000
+KV_WATCH_BYTES_MAX: Final = 8 * 1024 * 1024

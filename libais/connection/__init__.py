@@ -1,4 +1,4 @@
-"""One entry point to locks, leader election, queues, settings, events, groups and membership.
+"""One entry point to locks, leader election, keys and values, queues, settings, events, groups and members.
 
     with libais.connect() as cluster:
         with cluster.lock("nightly-report", timeout=10):
@@ -17,7 +17,7 @@ import asyncio
 import contextlib
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from libais import clm, lck, quorum
 from libais._closing import Closing
@@ -32,6 +32,9 @@ from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings
 from libais.connection.streams import Events, Group
 from libais.limits import CONNECTION_TIMEOUT
+
+if TYPE_CHECKING:
+    from libais.connection.kv import KeyValue
 
 __all__ = [
     "AsyncConnection",
@@ -117,6 +120,13 @@ class Connection(Closing):
         """Release all locks, return unacknowledged jobs, and close everything that was opened."""
         self._session.close()
 
+    @functools.cached_property
+    def kv(self) -> KeyValue:
+        """The key-value store."""
+        from libais.connection.kv import KeyValue  # imported late: not every program needs it
+
+        return KeyValue(self._session)
+
     def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Lock:
         """Acquire a lock, which a `with` block releases.
 
@@ -195,6 +205,11 @@ class AsyncConnection(Closing):
     def close(self) -> None:
         """See `Connection.close`."""
         self.blocking.close()
+
+    @property
+    def kv(self) -> KeyValue:
+        """The key-value store.  Use its methods with the prefix `a`, such as `aget` and `aput`."""
+        return self.blocking.kv
 
     def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Opening[Lock]:
         """See `Connection.lock`.  A cancelled task does not acquire the lock."""

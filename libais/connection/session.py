@@ -53,9 +53,9 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """Something that a connection has lost.  `name` is that of the lock, queue, channel or group."""
+    """Something that a connection has lost.  `name` is that of the lock, queue, channel, group or lease."""
 
-    kind: Literal["connection", "lock", "jobs", "events", "group"]
+    kind: Literal["connection", "lock", "jobs", "events", "group", "lease"]
     name: str
     reason: str
 
@@ -195,6 +195,11 @@ class Link(Generic[H, R]):
 
     def _is_broken(self, ready: tuple[H, R]) -> bool:
         return ready[0]._connection.is_broken or self.is_object_broken(ready[1])
+
+    def current(self) -> R | None:
+        """Return the object if it is open and usable.  This never blocks."""
+        ready = self._ready
+        return None if ready is None or self._is_broken(ready) else ready[1]
 
     def _get(self) -> tuple[H, R]:
         ready = self._ready

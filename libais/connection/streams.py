@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
+from libais._closing import Closing
 from libais._evt_types import Pattern
 from libais._handle import ServiceHandle
 from libais._threads import cancellable, threaded
@@ -19,8 +20,13 @@ from libais.errors import BadHandleError, BadOperationError, CsException, TimedO
 E = TypeVar("E")
 
 
-class Stream(Named[H, R], Generic[H, R, E]):
+class Source(Closing, Generic[E]):
     """A source of items.  `for` and `async for` receive them until it is closed."""
+
+    @property
+    def closed(self) -> bool:
+        """True if this object or its connection has been closed."""
+        raise NotImplementedError
 
     def get(self, timeout: float | None = None) -> E:
         """Wait for the next item.  Raises TimeoutError after `timeout` seconds; None waits indefinitely."""
@@ -49,6 +55,10 @@ class Stream(Named[H, R], Generic[H, R, E]):
                     return
                 raise
             yield item
+
+
+class Stream(Named[H, R], Source[E], Generic[H, R, E]):
+    """A source of items that has a handle of its own."""
 
 
 class Subscription(Stream[H, R, E]):

@@ -1,0 +1,150 @@
+"""The reads and writes of the key-value store, which the plain handle and the connection share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, SupportsInt, TypeAlias
+
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request, Target
+
+Data: TypeAlias = "str | bytes | bytearray | memoryview"
+"""A key or a value.  Text is encoded as UTF-8."""
+
+
+def as_bytes(data: Data) -> bytes:
+    """Return a key or a value as the store has it.  Raises TypeError."""
+    if isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
+        return data.encode("utf-8", "surrogateescape")
+    if isinstance(data, bytearray | memoryview):
+        return bytes(data)
+    raise TypeError(f"keys and values must be bytes or str, not {type(data).__name__}")
+
+
+def key_range(key: Data, prefix: bool, end: Data | None) -> tuple[bytes, bytes]:
+    """Return the `key` and `end` of a request for one key, a prefix, or a range."""
+    first = as_bytes(key)
+    if prefix and end is not None:
+        raise ValueError("pass either prefix or end, not both")
+    if not prefix and end is None:
+        return first, b""
+    last = kv.prefix_end(first) if end is None else as_bytes(end) or kv.TO_THE_END
+    return first or b"\0", last
+
+
+def swap_request(key: Data, expected: Data | Entry | None, value: Data | None, lease: SupportsInt) -> kv.Txn:
+    """Return the transaction for `compare_and_swap`."""
+    name = as_bytes(key)
+    if expected is None:
+        compare = Compare(name, Target.VERSION)
+    elif isinstance(expected, Entry):
+        compare = Compare(name, Target.MOD, number=expected.mod_revision)
+    else:
+        compare = Compare(name, Target.VALUE, value=as_bytes(expected))
+    change = kv.Delete(name) if value is None else kv.Put(name, as_bytes(value), int(lease))
+    return kv.Txn((compare,), (change,))
+
+
+def transaction_request(
+    compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation]
+) -> kv.Txn:
+    """Return a transaction in which all text is encoded, and all leases are ids."""
+    return kv.Txn(
+        tuple(_encoded(one, (Compare,)) for one in compares),
+        *(tuple(_encoded(one, (kv.Range, kv.Put, kv.Delete, kv.Txn)) for one in branch)
+          for branch in (success, failure)),
+    )  # fmt: skip
+
+
+def _encoded(item: Any, kinds: tuple[type[Any], ...]) -> Any:
+    if type(item) not in kinds:
+        names = " or ".join(kind.__name__ for kind in kinds)
+        raise TypeError(f"this part of a transaction takes {names}, not {type(item).__name__}")
+    if isinstance(item, kv.Txn):
+        return transaction_request(*item)
+    if isinstance(item, Compare):
+        item = item._replace(target=Target(item.target), relation=kv.Relation(item.relation))
+    elif isinstance(item, kv.Put):
+        item = item._replace(lease=int(item.lease))
+    names_of_data = [name for name in ("key", "value", "end") if name in item._fields]
+    return item._replace(**{name: as_bytes(getattr(item, name)) for name in names_of_data})
+
+
+def found(answer: Answer) -> Found:
+    """Return the result of a Range, Put or Delete."""
+    assert isinstance(answer.result, Found)
+    return answer.result
+
+
+def branch(answer: Answer) -> Branch:
+    """Return the result of a Txn."""
+    assert isinstance(answer.result, Branch)
+    return answer.result
+
+
+class Operations:
+    """Each read sees all writes that have returned before it, on any node.  A write returns once durable."""
+
+    def call(self, request: Request, timeout: float | None = None) -> Answer:
+        """Make any request of `aisexec_ipc.kv` except Watch.  A Failure is raised as an exception."""
+        raise NotImplementedError
+
+    def get(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Entry | None:
+        """Return a key with its value, or None.  With `revision`, return it as it was then."""
+        entries = found(self.call(kv.Range(as_bytes(key), revision=revision), timeout)).entries
+        return entries[0] if entries else None
+
+    def list(
+        self,
+        key: Data = b"",
+        end: Data | None = None,
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        keys_only: bool = False,
+        timeout: float | None = None,
+    ) -> Found:
+        """Read the keys with the prefix `key`, or with `end` those from `key` up to but without `end`.
+
+        The result has the sorted `entries`, their `total` without the limit, and the store's `revision`.
+        """
+        request = kv.Range(*key_range(key, end is None, end), limit, revision, keys_only)
+        return found(self.call(request, timeout))
+
+    def put(self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None) -> int:
+        """Write a key, and return the new revision.  With a lease, the key is deleted when that ends."""
+        return self.call(kv.Put(as_bytes(key), as_bytes(value), int(lease)), timeout).header.revision
+
+    def delete(
+        self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None
+    ) -> int:
+        """Delete a key, a prefix or a range, and return the number of deleted keys."""
+        return found(self.call(kv.Delete(*key_range(key, prefix, end)), timeout)).total
+
+    def compare_and_swap(
+        self,
+        key: Data,
+        expected: Data | Entry | None,
+        value: Data | None,
+        *,
+        lease: SupportsInt = 0,
+        timeout: float | None = None,
+    ) -> bool:
+        """Write `value`, or delete the key if that is None, provided that the key is as expected.
+
+        expected: its value; or an Entry, if it must not have changed since; or None, if it must not exist.
+        """
+        return branch(self.call(swap_request(key, expected, value, lease), timeout)).succeeded
+
+    def transaction(
+        self,
+        compares: Iterable[Compare] = (),
+        success: Iterable[Operation] = (),
+        failure: Iterable[Operation] = (),
+        *,
+        timeout: float | None = None,
+    ) -> Branch:
+        """Carry out `success` if all comparisons hold, and else `failure`, atomically."""
+        return branch(self.call(transaction_request(compares, success, failure), timeout))

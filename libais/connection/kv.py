@@ -1,0 +1,221 @@
+"""The key-value store of a connection.  See docs/programming/key-value.md."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Iterable
+from typing import Final, SupportsInt
+
+from aisexec_ipc import deadline, kv
+from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
+from libais._kv_errors import describe, error_of, may_write, unanswered
+from libais._kv_operations import (
+    Data,
+    Operations,
+    as_bytes,
+    branch,
+    found,
+    key_range,
+    swap_request,
+    transaction_request,
+)
+from libais._kv_pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
+from libais._threads import cancellable
+from libais._timeouts import end_of
+from libais.connection.base import Opening
+from libais.connection.kv_background import Background, Dispatcher, Signal
+from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
+from libais.connection.kv_watches import Watch
+from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
+from libais.errors import LibraryError, TimedOutError, TryAgainError
+
+REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
+"""The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""
+
+
+def _reopen(link: Link[H, R], request: Request, end: float) -> R:
+    return link.call(describe(request), lambda opened: opened, max(0.0, end - time.monotonic()))
+
+
+def _refuse_watch(request: Request) -> None:
+    if isinstance(request, kv.Watch):
+        raise TypeError("a watch has many answers: use watch()")
+
+
+class KeyValue(Operations):
+    """The key-value store.  Threads and tasks may share it, and their calls are under way together.
+
+    A call is repeated until its timeout while the daemon or quorum is missing.  A write that was sent and got
+    no result is never repeated, and raises `libais.kv.OutcomeUnknownError`.
+    """
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._link: Link[Pipeline, Calls] = Link(session, Pipeline, Calls)
+        self._background = Background(session)
+
+    def _timeout(self, timeout: float | None) -> float | None:
+        return self._session.timeout if timeout is None else timeout
+
+    def call(self, request: Request, timeout: float | None = None) -> Answer:
+        _refuse_watch(request)
+        end = end_of(self._timeout(timeout))
+        while True:
+            calls = self._link.current() or _reopen(self._link, request, end)
+            try:
+                return calls.call(request, end)
+            except REPEATABLE:
+                # With less time left, the last attempt would hide the cause, or leave a write in doubt.
+                if time.monotonic() + 2 * RETRY_PAUSE >= end:
+                    raise
+            self._session.waiter.sleep(RETRY_PAUSE)
+            deadline.check()
+
+    def watch(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        end: Data | None = None,
+        revision: int = 0,
+        previous: bool = False,
+        timeout: float | None = None,
+    ) -> Watch:
+        """Follow the changes of a key, a prefix or a range, from `revision` on or else from now.
+
+        previous: each event also has the entry that it has replaced.
+        """
+        request = kv.Watch(*key_range(key, prefix, end), revision, previous)
+        return Watch(self._background, request)._open(self._timeout(timeout))
+
+    def lease(self, ttl: float, *, renew: bool = True, timeout: float | None = None) -> Lease:
+        """Create a lease of `ttl` seconds, rounded up and at least 2.
+
+        renew: renew it in the background until it is revoked or lost, or the connection is closed.
+        """
+        if not 0 < ttl <= kv.TTL_MAX:
+            raise ValueError(f"the ttl is {ttl}; it must be above 0 and at most {kv.TTL_MAX} seconds")
+        sent = time.monotonic()
+        granted = self.call(kv.Grant(math.ceil(ttl)), timeout).result
+        assert isinstance(granted, kv.Lease)
+        lease = Lease(self, self._background, granted, sent)
+        if time.monotonic() - sent > granted.ttl / RENEWALS_PER_TTL:
+            # The call has waited for the cluster, and that time must not count against the lease.
+            lease = Lease(self, self._background, granted, time.monotonic())
+            lease.renew(timeout)
+        if renew:
+            self._background.add(lease)
+        return lease
+
+    # --- asyncio -------------------------------------------------------------------------------
+
+    async def acall(self, request: Request, timeout: float | None = None) -> Answer:
+        """See `call`.  The write of a cancelled task may still take effect."""
+        _refuse_watch(request)
+        end, link = end_of(self._timeout(timeout)), self._background.link
+        while True:
+            dispatcher = link.current() or await cancellable(lambda: _reopen(link, request, end))
+            try:
+                return await _call_once(dispatcher, request, end)
+            except REPEATABLE:
+                if time.monotonic() + 2 * RETRY_PAUSE >= end:
+                    raise
+            await asyncio.sleep(RETRY_PAUSE)
+            deadline.check()
+
+    async def aget(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Entry | None:
+        """See `get`."""
+        entries = found(await self.acall(kv.Range(as_bytes(key), revision=revision), timeout)).entries
+        return entries[0] if entries else None
+
+    async def alist(
+        self,
+        key: Data = b"",
+        end: Data | None = None,
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        keys_only: bool = False,
+        timeout: float | None = None,
+    ) -> Found:
+        """See `list`."""
+        request = kv.Range(*key_range(key, end is None, end), limit, revision, keys_only)
+        return found(await self.acall(request, timeout))
+
+    async def aput(
+        self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None
+    ) -> int:
+        """See `put`."""
+        return (await self.acall(kv.Put(as_bytes(key), as_bytes(value), int(lease)), timeout)).header.revision
+
+    async def adelete(
+        self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None
+    ) -> int:
+        """See `delete`."""
+        return found(await self.acall(kv.Delete(*key_range(key, prefix, end)), timeout)).total
+
+    async def acompare_and_swap(
+        self,
+        key: Data,
+        expected: Data | Entry | None,
+        value: Data | None,
+        *,
+        lease: SupportsInt = 0,
+        timeout: float | None = None,
+    ) -> bool:
+        """See `compare_and_swap`."""
+        return branch(await self.acall(swap_request(key, expected, value, lease), timeout)).succeeded
+
+    async def atransaction(
+        self,
+        compares: Iterable[Compare] = (),
+        success: Iterable[Operation] = (),
+        failure: Iterable[Operation] = (),
+        *,
+        timeout: float | None = None,
+    ) -> Branch:
+        """See `transaction`."""
+        return branch(await self.acall(transaction_request(compares, success, failure), timeout))
+
+    def awatch(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        end: Data | None = None,
+        revision: int = 0,
+        previous: bool = False,
+        timeout: float | None = None,
+    ) -> Opening[Watch]:
+        """See `watch`.  Use `await`, or `async with`."""
+        request = kv.Watch(*key_range(key, prefix, end), revision, previous)
+        return Opening(lambda: Watch(self._background, request)._open(self._timeout(timeout)))
+
+    def alease(self, ttl: float, *, renew: bool = True, timeout: float | None = None) -> Opening[Lease]:
+        """See `lease`.  Use `await`, or `async with`."""
+        return Opening(lambda: self.lease(ttl, renew=renew, timeout=timeout))
+
+
+async def _call_once(dispatcher: Dispatcher, request: Request, end: float) -> Answer:
+    signal = Signal()
+    answers: list[Answer | None] = []
+
+    def receive(answer: Answer | None) -> None:
+        answers.append(answer)
+        signal.notify()
+
+    dispatcher.submit(request, receive)
+    try:
+        await signal.await_(lambda: bool(answers), end)
+    except deadline.Expired:
+        if not may_write(request):
+            raise
+    if not answers:
+        raise unanswered(request, TimedOutError, NO_ANSWER)
+    if (answer := answers[0]) is None:
+        raise unanswered(request, LibraryError, CONNECTION_LOST)
+    if isinstance(answer.result, kv.Failure):
+        raise error_of(request, answer.result)
+    return answer

@@ -1,0 +1,201 @@
+"""The part of the key-value client that works while the program makes no call.
+
+Watches, renewals and asyncio calls share a second connection with a reading thread.  Blocking calls stay on
+the first, so that they never depend on another thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import math
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Final, Protocol
+
+from aisexec_ipc import deadline, kv
+from aisexec_ipc.kv import Answer, Request
+from libais._kv_pipeline import Pipeline
+from libais.connection.session import Link, Session
+from libais.errors import CsException
+
+TICK: Final = 0.1
+"""The seconds between two checks of the watches and leases."""
+
+PROGRESS_INTERVAL: Final = 1.0
+"""The seconds between two progress requests, which keep a quiet watch ahead of the compaction."""
+
+Receiver = Callable[[Answer | None], None]
+"""Gets the answers to a call in the reading thread, or None if the connection has ended."""
+
+
+class Dispatcher:
+    """A pipeline, and the thread that passes each answer to the receiver of its call."""
+
+    def __init__(self, pipeline: Pipeline) -> None:
+        self._pipeline = pipeline
+        self._receivers: dict[int, tuple[Receiver, bool]] = {}
+        threading.Thread(target=self._read, name="libais.kv.answers", daemon=True).start()
+
+    def submit(self, request: Request, receiver: Receiver) -> int:
+        """Send a request without blocking, and return its number.  Raises the errors of `Pipeline.send`."""
+        number = next(self._pipeline._numbers)
+        self._receivers[number] = receiver, isinstance(request, kv.Watch)
+        try:
+            self._pipeline._send(number, request)
+        except BaseException:
+            self._receivers.pop(number, None)
+            raise
+        return number
+
+    def cancel(self, number: int) -> None:
+        """End a watch.  If the daemon cannot be told now, that is repeated with the watch's next answer."""
+        self._receivers.pop(number, None)
+        with contextlib.suppress(CsException):
+            self._pipeline.send(kv.Cancel(number))
+
+    def _read(self) -> None:
+        try:
+            with contextlib.suppress(CsException):
+                for answer in self._pipeline.events():
+                    self._dispatch(answer)
+        finally:
+            self._pipeline.close()  # from here on, `submit` fails
+            for receiver, _ in list(self._receivers.values()):
+                receiver(None)
+
+    def _dispatch(self, answer: Answer) -> None:
+        known = self._receivers.get(answer.call)
+        if known is None:
+            if isinstance(answer.result, kv.Changes):
+                self.cancel(answer.call)
+            return
+        receiver, is_watch = known
+        if not is_watch or isinstance(answer.result, kv.Failure):
+            self._receivers.pop(answer.call, None)
+        receiver(answer)
+
+
+OnProgress = Callable[[Dispatcher, int], None]
+"""Gets a revision up to which the watches on this dispatcher have had all their events."""
+
+
+class Member(Protocol):
+    """A watch or a lease."""
+
+    def tick(self, dispatcher: Dispatcher | None) -> None:
+        """Send what is due, without blocking.  There is no dispatcher while the daemon cannot be reached."""
+
+
+class Background:
+    """Keeps the second connection open, and calls its members regularly for as long as there are any."""
+
+    def __init__(self, session: Session) -> None:
+        self.session = session
+        self.link: Link[Pipeline, Dispatcher] = Link(session, Pipeline, Dispatcher)
+        self._members: dict[Member, OnProgress | None] = {}
+        self._changing = threading.Lock()
+        self._is_running = False
+        self._progress_at = 0.0
+        """When the next progress request is due.  It is infinite while one is unanswered."""
+
+    @property
+    def closed(self) -> bool:
+        """True if the connection is closed, and in a forked child."""
+        return self.session.closed or os.getpid() != self.session.pid
+
+    def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
+        """Call a member from now on."""
+        with self._changing:
+            self._members[member] = on_progress
+            if not self._is_running:
+                threading.Thread(target=self._run, name="libais.kv.timers", daemon=True).start()
+                self._is_running = True
+
+    def remove(self, member: Member) -> None:
+        """Stop calling a member."""
+        self._members.pop(member, None)
+
+    def _run(self) -> None:
+        while True:
+            time.sleep(TICK)
+            with self._changing:
+                if self.closed or not self._members:
+                    self._is_running = False
+                    return
+            dispatcher = None
+            with contextlib.suppress(CsException):
+                dispatcher = self.link.current() or self.link.call("kv", lambda opened: opened, 1.0)
+            for member in list(self._members):
+                with contextlib.suppress(CsException):  # the next tick tries again
+                    member.tick(dispatcher)
+            if dispatcher is not None and time.monotonic() >= self._progress_at:
+                self._request_progress(dispatcher)
+
+    def _request_progress(self, dispatcher: Dispatcher) -> None:
+        if any(list(self._members.values())):
+            self._progress_at = math.inf
+            try:
+                dispatcher.submit(kv.Status(), functools.partial(self._on_progress, dispatcher))
+            except CsException:
+                self._progress_at = 0.0
+
+    def _on_progress(self, dispatcher: Dispatcher, answer: Answer | None) -> None:
+        if answer is None or not isinstance(answer.result, kv.Size):
+            self._progress_at = 0.0
+            return
+        self._progress_at = time.monotonic() + PROGRESS_INTERVAL
+        for on_progress in filter(None, list(self._members.values())):
+            on_progress(dispatcher, answer.header.revision)
+
+
+class Signal:
+    """Lets threads and tasks wait for a condition.  They also check it regularly, so it may involve time."""
+
+    def __init__(self) -> None:
+        self._wakers: set[Callable[[], object]] = set()
+
+    def notify(self) -> None:
+        """Make all waiters check their condition."""
+        for wake in list(self._wakers):
+            with contextlib.suppress(RuntimeError):  # the task's loop is closed
+                wake()
+
+    def _pauses(self, wake: Callable[[], object], is_met: Callable[[], bool], end: float) -> Iterator[float]:
+        self._wakers.add(wake)
+        while not is_met() and (left := end - time.monotonic()) > 0:
+            deadline.check()
+            yield min(left, deadline.CHECK_INTERVAL)
+
+    def wait(self, is_met: Callable[[], bool], end: float) -> bool:
+        """Wait until `is_met` or the monotonic time `end`, and return whether the condition holds."""
+        woken = threading.Event()
+        try:
+            for pause in self._pauses(woken.set, is_met, end):
+                woken.wait(pause)
+                woken.clear()
+        finally:
+            self._wakers.discard(woken.set)
+        return is_met()
+
+    async def await_(self, is_met: Callable[[], bool], end: float) -> bool:
+        """Wait as `wait` does, from asyncio."""
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            loop.call_soon_threadsafe(woken.set)
+
+        try:
+            for pause in self._pauses(wake, is_met, end):
+                timer = loop.call_later(pause, woken.set)
+                try:
+                    await woken.wait()
+                finally:
+                    timer.cancel()
+                woken.clear()
+        finally:
+            self._wakers.discard(wake)
+        return is_met()
