@@ -67,11 +67,24 @@ COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "queue show": ("queue:show", "List a queue's messages without removing them."),
     "queue purge": ("queue:purge", "Delete all messages in a queue."),
     "queue remove": ("queue:remove", "Remove a queue."),
+    "kv": ("", "Read, write and watch the key-value store."),
+    "kv status": ("kv:status", "Show the revision and the size of the store (default)."),
+    "kv get": ("kv:get", "Print the value of a key."),
+    "kv list": ("kv:list_", "List keys and their values."),
+    "kv put": ("kv:put", "Write a key."),
+    "kv del": ("kv:del_", "Delete a key, or all keys with a prefix."),
+    "kv compare-and-swap": ("kv:compare_and_swap", "Write a key only if it is as expected."),
+    "kv watch": ("kv:watch", "Print the changes of a key or a prefix."),
+    "kv lease": ("", "List, create, renew and revoke leases."),
+    "kv lease list": ("kv:lease_list", "List the leases (default)."),
+    "kv lease grant": ("kv:lease_grant", "Create a lease."),
+    "kv lease renew": ("kv:lease_renew", "Start a lease's time again."),
+    "kv lease revoke": ("kv:lease_revoke", "End a lease and delete its keys."),
     "state": ("", "Inspect, back up and recover the durable state."),
     "state status": ("state:status", "Show whether durable state is available (default)."),
     "state go-on": ("state:go_on", "Resume without nodes that will never return."),
-    "state list": ("state:list_", "List the durable checkpoints and queues."),
-    "state show": ("state:show", "Show one checkpoint or queue."),
+    "state list": ("state:list_", "List the durable checkpoints, queues and the key-value store."),
+    "state show": ("state:show", "Show one checkpoint or queue, or the stored keys."),
     "state backup": ("state:backup", "Write a backup."),
     "state restore": ("state:restore", "Restore a backup on a stopped node."),
     "rehearse": ("rehearse:rehearse", "Simulate failures of a configuration before it runs."),
@@ -80,7 +93,9 @@ COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
 }
 """Each command's words, its click command as "module:name" ("" for a group), and its line in --help."""
 
-DEFAULTS: Final[Mapping[str, str]] = {"lock": "list", "queue": "list", "state": "status"}
+DEFAULTS: Final[Mapping[str, str]] = {
+    "lock": "list", "queue": "list", "kv": "status", "kv lease": "list", "state": "status",
+}  # fmt: skip
 """The command that a group runs if none is named. The other groups show their help."""
 
 DESCRIPTION: Final = """Set up, inspect and control an aisexec cluster.
