@@ -1,4 +1,4 @@
-"""Inspect, back up and restore durable state: the checkpoints and queues that survive a power cut.
+"""Inspect, back up and restore durable state: the checkpoints, queues and keys that survive a power cut.
 
 aisexec-state
 aisexec-state go-on

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import os
+import struct
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from aisexec.config import load
@@ -26,10 +28,14 @@ from aisexec.services.ckpt.records import load_checkpoints
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
+from aisexec.services.kv import records as kv_records
+from aisexec.services.kv.persistence import _decode as load_store
+from aisexec.services.kv.replica import REVISION_MAX
 from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.msg.items import MSG_STORED
 from aisexec.services.msg.records import PREFIX as QUEUES
 from aisexec.services.msg.records import load_queues
+from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.layouts.msg import parts_of
 from libais._sa_types import decode
 from libais.errors import CsException
@@ -37,8 +43,8 @@ from libais.errors import CsException
 from .tables import print_table, shown
 
 COMMANDS: Final = {
-    "list": "list the durable checkpoints and queues stored on this node",
-    "show": "show one checkpoint or queue, or print the raw data of one section",
+    "list": "list the durable checkpoints, queues and the key-value store on this node",
+    "show": "show one checkpoint or queue or the store kv, or print the raw data of one section or key",
     "backup": "write this node's durable state to a file; the cluster may keep running",
     "restore": "restore a backup on this node, which must be stopped and have no durable state",
 }
@@ -53,7 +59,9 @@ READ_ATTEMPTS: Final = 5
 READ_PAUSE: Final = 0.2
 CHECKPOINT: Final = "checkpoint"
 QUEUE: Final = "queue"
-HEADS: Final = {CHECKPOINT: "section", QUEUE: "priority"}
+STORE: Final = "store"
+STORE_NAME: Final = b"kv"
+HEADS: Final = {CHECKPOINT: "section", QUEUE: "priority", STORE: "key"}
 """The column heading for the names of each kind's parts."""
 
 SHOWN_BYTES: Final = 60
@@ -65,17 +73,17 @@ class Failure(Exception):
 
 
 class Part(NamedTuple):
-    """A section of a checkpoint, or a message of a queue."""
+    """A section of a checkpoint, a message of a queue, or a key of the store."""
 
     name: bytes
-    """The section's id, or the message's priority."""
+    """The section's id, the message's priority, or the key."""
     data: bytes
     changed: int
-    """Time of the last change in nanoseconds since 1970."""
+    """Time of the last change in nanoseconds since 1970. It is 0 for a key, which has none."""
 
 
 class Item(NamedTuple):
-    """A stored checkpoint or queue."""
+    """A stored checkpoint or queue, or the key-value store."""
 
     kind: str
     name: bytes
@@ -179,7 +187,7 @@ def read_node(files: JournalFiles) -> Recovered:
 
 
 def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
-    """Return the checkpoints and queues in the journal entries, sorted by kind and name."""
+    """Return the checkpoints, the queues and the store in the journal entries, sorted by kind and name."""
     checkpoints = {key: value for key, value in entries.items() if key.startswith(CHECKPOINTS)}
     found = []
     try:
@@ -194,6 +202,13 @@ def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
             _message(priority, item) for priority, area in enumerate(queue.areas) for item in area.messages
         ]
         found.append(Item(QUEUE, queue.name, parts))
+    if of_store := {key: value for key, value in entries.items() if key.startswith(kv_records.PREFIX)}:
+        try:
+            keys = load_store(of_store).entries.values()
+        except (KeyError, ValueError, struct.error) as error:
+            text = f"The stored state lacks a readable key-value store ({error})"
+            raise Failure(f"{text}. Use another node or backup.") from None
+        found.append(Item(STORE, STORE_NAME, [Part(one.key, one.value, 0) for one in keys]))
     return sorted(found, key=lambda item: item[:2])
 
 
@@ -220,7 +235,7 @@ def list_items(found: list[Item]) -> None:
 
 
 def items_named(found: list[Item], name: str) -> list[Item]:
-    """Return the checkpoint and the queue with this name. Raises Failure if there is neither."""
+    """Return the items with this name. Raises Failure if there is none."""
     named = [item for item in found if decode(item.name) == name]
     if not named:
         raise Failure(f"There is no durable checkpoint or queue named {name!r}")
@@ -228,11 +243,12 @@ def items_named(found: list[Item], name: str) -> list[Item]:
 
 
 def section_data(named: list[Item], section: str) -> bytes:
-    """Return the data of a section of the checkpoint among `named`. Raises Failure."""
-    sections = [part for item in named if item.kind == CHECKPOINT for part in item.parts]
+    """Return the data of a section or a key of the items `named`. Raises Failure."""
+    sections = [part for item in named if item.kind != QUEUE for part in item.parts]
     data = next((part.data for part in sections if decode(part.name) == section), None)
     if data is None:
-        raise Failure(f"{decode(named[0].name)!r} has no section {section!r}")
+        part = "key" if named[0].kind == STORE else "section"
+        raise Failure(f"{decode(named[0].name)!r} has no {part} {section!r}")
     return data
 
 
@@ -256,8 +272,11 @@ def show(found: list[Item], name: str, section: str | None) -> None:
 
 
 def summary(found: list[Item]) -> str:
-    """Return the numbers of checkpoints and queues as a phrase."""
+    """Return the numbers of checkpoints, queues and, if there is a store, keys as a phrase."""
     kinds = [item.kind for item in found]
+    if STORE in kinds:
+        keys = len(found[kinds.index(STORE)].parts)
+        return f"{kinds.count(CHECKPOINT)} checkpoints, {kinds.count(QUEUE)} queues and {keys} keys"
     return f"{kinds.count(CHECKPOINT)} checkpoints and {kinds.count(QUEUE)} queues"
 
 
@@ -321,6 +340,9 @@ def _write(path: str, parts: Iterator[bytes]) -> None:
 def restore(path: str) -> list[Item]:
     """Restore a backup on this node, and return its items. Raises Failure, StateError or LockError."""
     entries = read_backup(path)
+    restored = items(entries)
+    if kv_records.HEAD_KEY in entries:
+        entries[kv_records.HEAD_KEY] = _advanced(bytes(entries[kv_records.HEAD_KEY]))
     state_dir = enter_state_directory(state_directory())
     lock = NodeLock(state_dir)
     lock.acquire()
@@ -341,7 +363,22 @@ def restore(path: str) -> list[Item]:
         raise Failure(f"Cannot write to {state_dir}: {error.strerror}") from None
     finally:
         lock.release()
-    return items(kept)
+    return restored
+
+
+def _advanced(head: bytes) -> bytes:
+    """Return the head of a store whose revision is ahead of all that clients have seen since the backup.
+
+    A fixed jump would reuse revisions when one backup is restored twice, so the clock is a lower bound. In
+    nanoseconds, it also outruns the jumps of `go-on`. The nodes get different heads that way, and agree on
+    one by a transfer before they serve.
+    The cluster id changes because the term can go back, which etcd's clients accept only from a new cluster.
+    """
+    store = kv_records.empty_store(head)
+    store.revision = max(store.revision + REVISION_JUMP, min(time.time_ns(), REVISION_MAX))
+    digest = blake2b(kv_records.pack_head(store), digest_size=8).digest()
+    store.cluster = int.from_bytes(digest, "little") >> 1 | 1
+    return kv_records.pack_head(store)
 
 
 def restore_summary(found: list[Item]) -> str:

@@ -1,4 +1,4 @@
-"""`aisctl state`: the checkpoints and queues that survive a power cut."""
+"""`aisctl state`: the checkpoints, queues and keys that survive a power cut."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def _summaries(items: Sequence[stored.Item]) -> list[dict[str, Any]]:
             "kind": item.kind,
             "parts": len(item.parts),
             "bytes": sum(len(part.data) for part in item.parts),
-            "changed": max((part.changed / 1e9 for part in item.parts), default=None),
+            "changed": max((part.changed / 1e9 for part in item.parts if part.changed), default=None),
         }
         for item in items
     ]
@@ -80,7 +80,7 @@ def _summaries(items: Sequence[stored.Item]) -> list[dict[str, Any]]:
 @file_option
 @output.json_option
 def list_(file: str | None) -> None:
-    """List the durable checkpoints and queues on this node's disk. The daemon need not run."""
+    """List the checkpoints, queues and the key-value store on this node's disk. The daemon need not run."""
     with _reporting_failures():
         items = stored.items(stored.read(file))
     if output.wants_json():
@@ -95,7 +95,10 @@ def list_(file: str | None) -> None:
 @file_option
 @output.json_option
 def show(name: str, section: str | None, file: str | None) -> None:
-    """List the sections of a checkpoint or the messages of a queue. With SECTION, print its raw data."""
+    """List the sections of a checkpoint or the messages of a queue. With SECTION, print its raw data.
+
+    For the key-value store, NAME is kv and SECTION is a key.
+    """
     with _reporting_failures():
         items = stored.items_named(stored.items(stored.read(file)), name)
         if not output.wants_json():
@@ -107,7 +110,7 @@ def show(name: str, section: str | None, file: str | None) -> None:
             parts = [
                 {
                     "kind": item.kind, "name": decode(part.name), "bytes": len(part.data),
-                    "changed": part.changed / 1e9,
+                    "changed": part.changed / 1e9 or None,
                     "start_base64": b64encode(part.data[: stored.SHOWN_BYTES]).decode(),
                 }
                 for item in items
@@ -140,7 +143,8 @@ def backup(file: str) -> None:
 def restore(file: str) -> None:
     """Restore a backup on this node, whose daemon must be stopped and which must have no durable state.
 
-    Restore the same backup on all nodes before you start any of them.
+    Restore the same backup on all nodes before you start any of them. The key-value store gets a new
+    cluster id, and a revision that is ahead of all earlier ones.
     """
     with _reporting_failures():
         found = stored.summary(stored.items(stored.read_backup(file)))

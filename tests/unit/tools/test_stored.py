@@ -6,8 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.journal.backup import pack_backup
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.writer import VIEW
+from aisexec.services.kv import records
+from aisexec.services.kv.store import Stamp, Store
+from aisexec_ipc.kv import REVISION_JUMP
+from aisexec_ipc.kv_codec import pack_entry
 from tools import state, stored
 from tools.stored import items, read_backup
 
@@ -68,3 +73,51 @@ def test_stale_node_warns_and_never_overwrites_a_backup_with_an_empty_one(tmp_pa
     assert state.main(["restore", str(OLD)]) == 0
     assert state.main(["backup", str(backup)]) == 0
     assert "may be stale: this node has no quorum" in capsys.readouterr().err
+
+
+def backup_with_a_store(path, head=None):
+    store = Store()
+    store.cluster, store.stamp = 7, Stamp(4, 5, 6)
+    store.put(b"a\x1b\xff", b"\0one", 0)
+    store.commit()
+    entries = read_backup(str(OLD))
+    entries[records.HEAD_KEY] = records.pack_head(store) if head is None else head
+    entries.update({records.KEY_PREFIX + key: pack_entry(entry) for key, entry in store.entries.items()})
+    path.write_bytes(b"".join(pack_backup(entries, 1)))
+    return str(path)
+
+
+def test_the_store_is_listed_and_shown(tmp_path, capsysbinary):
+    file = backup_with_a_store(tmp_path / "backup")
+    assert stored.summary(items(read_backup(file))) == "1 checkpoints, 1 queues and 1 keys"
+    assert state.main(["list", "--file", file]) == 0
+    assert capsysbinary.readouterr().out.splitlines()[-1].split() == [b"kv", b"store", b"1", b"4"]
+    assert state.main(["show", "kv", "--file", file]) == 0
+    assert capsysbinary.readouterr().out.split()[-3:] == [rb"a\x1b\udcff", b"4", rb"\x00one"]
+    assert state.main(["show", "kv", "a\x1b\udcff", "--file", file]) == 0
+    assert capsysbinary.readouterr().out == b"\0one"
+
+
+@pytest.mark.parametrize("now", [0, 1_800_000_000])
+def test_a_restore_advances_the_store_even_with_a_wrong_clock(tmp_path, monkeypatch, now):
+    file = backup_with_a_store(tmp_path / "backup")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
+    monkeypatch.setattr(stored.time, "time_ns", lambda: now * 10**9)
+    stored.restore(file)
+    entries, before = dict(stored.read(None)), read_backup(file)
+    store = records.empty_store(entries.pop(records.HEAD_KEY))
+    assert store.revision == (now * 10**9 or 2 + REVISION_JUMP)
+    assert (store.stamp, store.cluster != 7) == (Stamp(4, 5, 6), True)
+    assert all(value == before[key] for key, value in entries.items())
+    assert items(stored.read(None)) == items(before)
+
+
+@pytest.mark.parametrize("head", [b"short", b"\2" + bytes(records.HEAD.size)], ids=["short", "newer"])
+def test_an_unreadable_store_is_not_restored(tmp_path, monkeypatch, capsys, head):
+    file = backup_with_a_store(tmp_path / "backup", head)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
+    assert state.main(["restore", file]) == 1
+    assert "lacks a readable key-value store" in capsys.readouterr().err
+    assert [one.name for one in tmp_path.iterdir()] == ["backup"]
