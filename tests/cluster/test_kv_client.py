@@ -221,7 +221,8 @@ def test_asyncio(node, store):
                 await asyncio.sleep(0)
                 waiting.cancel()
                 revisions = await asyncio.gather(*(shared.aput(f"t/{n}", "", lease=lease) for n in range(50)))
-                assert [(await watch.aget(TIMEOUT)).entry.mod_revision for _ in range(50)] == sorted(revisions)
+                events = [await watch.aget(TIMEOUT) for _ in range(50)]
+                assert [event.entry.mod_revision for event in events] == sorted(revisions)
                 assert await shared.acompare_and_swap("t/0", "", "x")
                 assert (await shared.aget("t/0")).value == b"x"
                 assert await shared.adelete("t/0") == 1
