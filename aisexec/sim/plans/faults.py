@@ -19,6 +19,7 @@ from aisexec.sim.plans.silences import borrowed_profile, draw_single_failures, w
 from aisexec.sim.plans.snapshots import with_snapshot
 from aisexec.sim.plans.staged_heals import draw_staged_heal
 from aisexec.sim.plans.step import Step, Times
+from aisexec.sim.plans.store_work import faults_for_store, with_store_work
 from aisexec.sim.plans.world import draw_world
 from aisexec.sim.services.registry import SERVICES
 
@@ -145,6 +146,8 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
         other = borrowed_profile(seed)
         plan = make_plan(seed, nodes=nodes, profile=other) if other else draw_single_failures(seed, nodes)
         return with_early_consensus(plan)
+    if profile == "kv":
+        return with_store_work(make_plan(seed, nodes=nodes, profile=faults_for_store(seed)))
     if profile == "snapshots":
         return with_snapshot(make_plan(seed, nodes=nodes, profile="amf"))
     draw = random.Random(seed * 2 + 1)

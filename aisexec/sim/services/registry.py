@@ -12,13 +12,14 @@ from aisexec.sim.services.ckpt import CKPT
 from aisexec.sim.services.clm import CLM
 from aisexec.sim.services.evs import EVS
 from aisexec.sim.services.evt import EVT
+from aisexec.sim.services.kv import KV
 from aisexec.sim.services.lck import LCK
 from aisexec.sim.services.msg import MSG
 from aisexec.sim.services.quorum import QUORUM
 from aisexec.sim.services.simulated import SimulatedService
 
 SERVICES: dict[str, SimulatedService] = {
-    service.name: service for service in (EVS, CLM, CKPT, EVT, QUORUM, LCK, AMF, MSG)
+    service.name: service for service in (EVS, CLM, CKPT, EVT, QUORUM, LCK, AMF, MSG, KV)
 }
 """The simulated services by name. Their order affects the plan that a seed produces."""
 
