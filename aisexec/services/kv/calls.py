@@ -71,8 +71,6 @@ class Calls:
     def send_again(self) -> None:
         """Queue all calls that the store has not applied. No earlier message for them may take effect."""
         self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
-        for call in self.unsent.values():
-            call.is_sent = False
 
     def on_store_replaced(self) -> None:
         """Give up the writes that the other store may or may not have, and have all reads repeated."""
