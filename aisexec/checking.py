@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from aisexec.config import Effective, Loaded, Machine, check_report, explain, load, this_machine
 from aisexec.config.drbd import pacemaker_handler
-from aisexec.config.explain import protection_report
+from aisexec.config.explain import protection_report, store_report
 from aisexec.config.machine import describe_agent, describe_resource
 from aisexec.config.missing import strictly_effective
 from aisexec.config.unit_order import ordered_after_daemon
@@ -27,9 +27,11 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         print(check_report(loaded), end="", file=sys.stdout if config is not None else sys.stderr)
         if starts:
             _log_refusal(loaded, machine)
-        elif config is not None and config.amf.groups:
-            print(protection_report(loaded, config), end="")
-            print("To simulate failures with this configuration, run aisctl rehearse")
+        elif config is not None:
+            print(store_report(loaded, config), end="")
+            if config.amf.groups:
+                print(protection_report(loaded, config), end="")
+                print("To simulate failures with this configuration, run aisctl rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
         print(explain(config), end="")

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from aisexec.config.amf.protection import unprotected_services
 from aisexec.config.load import Loaded
 from aisexec.config.model import Derived, Effective, Quorum
+from aisexec.config.store_pause import longest_pause, patroni_timeouts
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.services.lease_length import SPARE, STOPPING, lease_length, takeover_time
 from aisexec.totem.ticks import drop_time
@@ -37,6 +38,23 @@ def protection_report(loaded: Loaded, config: Effective) -> str:
     if lines:
         lines.append("To protect services, require a fence device or set self_fence in section amf")
     return _printable("".join(f"{line}\n" for line in lines))
+
+
+def store_report(loaded: Loaded, config: Effective) -> str:
+    """Return the lines of `aisexec -t` about the pause of the key-value store, if that is configured."""
+    section, quorum = loaded.values.one("kv"), config.quorum
+    is_configured = section.value("listen") or section.value("leader_key")
+    if not is_configured or not quorum.provider or quorum.device is not None or len(config.nodes) < 2:
+        return ""
+    head = "When a node is lost, the key-value store pauses"
+    pause = longest_pause(loaded.values, config)
+    if pause is None:
+        return f"{head} until that node returns or an operator steps in; use fencing or a third vote\n"
+    ttl, loop_wait, retry_timeout = patroni_timeouts(pause.seconds)
+    return (
+        f"{head} for up to {pause.seconds:.1f} s ({pause.terms})\n"
+        f"Patroni timeouts that fit: ttl {ttl}, loop_wait {loop_wait}, retry_timeout {retry_timeout}\n"
+    )
 
 
 def explain(config: Effective) -> str:

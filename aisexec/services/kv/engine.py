@@ -70,7 +70,9 @@ class KeyValueSocket(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         if Durable.id not in others:
             return KeyValueSocket(context)
-        return KeyValue(context, cast("Durable", others[Durable.id]))
+        service = KeyValue(context, cast("Durable", others[Durable.id]))
+        cast("Ledger", others[Ledger.id]).set_fence_leader(service.is_leader)
+        return service
 
     def requests(self) -> Mapping[int, Request]:
         return {0: Request(self._on_request, CALL.size + 1, flow_control=False, answered=False)}
@@ -136,6 +138,15 @@ class KeyValue(KeyValueSocket):
     @property
     def _is_serving(self) -> bool:
         return self._phase is Phase.EQUAL and self._durable.is_writable
+
+    def is_leader(self, name: str) -> bool:
+        """Return True if the value of `kv.leader_key` is this node name.
+
+        The store changes neither by calls nor by leases while a node waits for a fence. So both halves of a
+        split give the same answer, unless the key was being written at that moment.
+        """
+        entry = self.replica.store.entries.get(self.context.map.text("kv.leader_key").encode())
+        return entry is not None and entry.value == name.encode()
 
     def counters(self) -> Mapping[str, int]:
         store = self.replica.store

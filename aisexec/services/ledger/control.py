@@ -126,6 +126,10 @@ class Control(Explanations):
         """Let AMF say what fencing depends on."""
         self._policy = policy
 
+    def set_fence_leader(self, is_leader: Callable[[str], bool]) -> None:
+        """Let the key-value store say, by node name, which node wins a fence race whatever its services."""
+        self._is_leader = is_leader
+
     def add_names(self, names: Mapping[int, str]) -> None:
         """Learn the names of nodes, from the nodelist or from amf.conf."""
         if not names.items() <= self._names.items():
@@ -149,9 +153,13 @@ class Control(Explanations):
         return 0.0 if is_off else self.fence_race_delay(self.context.nodeid, nodeid)
 
     def fence_race_delay(self, fencer: int, target: int) -> float:
-        """Decide a two-node fence race: the node with fewer active services waits, or else the higher id."""
-        wins = (self._policy.workload(fencer), -fencer) > (self._policy.workload(target), -target)
+        """Return the seconds for which `fencer` waits in a two-node fence race."""
+        wins = self._fence_rank(fencer) > self._fence_rank(target)
         return self.fencing.config.delay if self.is_two_node and not wins else 0.0
+
+    def _fence_rank(self, nodeid: int) -> tuple[bool, int, int]:
+        """The store's leader wins, or else the node with more active services, or else the lower id."""
+        return self._is_leader(self.name_of(nodeid)), self._policy.workload(nodeid), -nodeid
 
     def _power_status_candidates(self) -> dict[int, str]:
         """Return the members that would be fenced if they were lost. A ring with other software has none."""

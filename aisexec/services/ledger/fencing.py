@@ -58,7 +58,7 @@ class FenceConfig(Topology):
 
     @property
     def delay(self) -> float:
-        """The seconds that the node with fewer services waits in a two-node fence race."""
+        """The seconds that the loser of a two-node fence race waits."""
         return self._values.number("amf.fence_delay", FENCE_DELAY_MS) / 1000
 
     def has_device(self, nodeid: int) -> bool:

@@ -101,6 +101,7 @@ class LedgerState(Service):
         self._lost_at: dict[int, float] = {}
         self._names: dict[int, str] = dict(context.options.names)
         self._policy = FencePolicy()
+        self._is_leader: Callable[[str], bool] = lambda name: False
         self._policy_warning = PolicyWarning(context)
         self._fence_waived: set[int] = set()
         """The nodes that were absent when a reload made fencing optional, and so still have it on record."""

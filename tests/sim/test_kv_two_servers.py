@@ -1,0 +1,160 @@
+"""The key-value store when a node is lost: the fence race, and the pause that `aisexec -t` predicts."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.config import check_report
+from aisexec.config.explain import store_report
+from aisexec.config.store_pause import FENCE_TIME, longest_pause
+from aisexec.sim.cluster.clients import PROGRAMS
+from aisexec.sim.rehearsal import guard
+from aisexec.sim.rehearsal.files import File, Files
+from aisexec.sim.rehearsal.fixture import RehearsedCluster
+from aisexec.sim.rehearsal.model import _each, read
+from aisexec_ipc import kv
+from aisexec_ipc.kv_codec import Assembler, pack_call
+from tests.conftest import variant
+from tests.harness.config_file import section
+from tests.harness.simulated import Client, Cluster
+
+NAMES = ("alpha", "beta", "gamma")
+LEADER = b"/service/shop/leader"
+KEY = section("kv", {"leader_key": LEADER.decode()})
+FENCE = section("amf", {"fence": "/usr/local/sbin/power-off"})
+TWO_NODE = "two_node: 1"
+WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
+
+
+class StoreClient(Client):
+    service = kv.SERVICE_NAME
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self._assembler = Assembler()
+
+    def event(self, event):
+        if answer := self._assembler.feed(event):
+            self.answers.append(answer)
+
+    def ask(self, request):
+        return self.call(pack_call(1, request)).result
+
+
+@pytest.fixture(autouse=True)
+def _store_client(monkeypatch):
+    monkeypatch.setitem(PROGRAMS, kv.SERVICE_NAME, StoreClient)
+
+
+class Servers(RehearsedCluster):
+    """A running cluster, made from configuration files, with a client of the store on each node."""
+
+    admit, wait, pass_time = Cluster.admit, Cluster.wait, Cluster.pass_time
+
+    def __init__(self, count=2, quorum=TWO_NODE, rest=FENCE + KEY, amf="", token=1000):
+        nodes = "".join(
+            section("node", {"nodeid": nodeid, "name": name, "ring0_addr": f"192.0.2.{nodeid}"})
+            for nodeid, name in enumerate(NAMES[:count], start=1)
+        )
+        text = section("totem", {"version": 2, "cluster_name": "shop", "token": token})
+        text += section("nodelist", {}, nodes)
+        text += section("quorum", {"provider": "corosync_votequorum"}, quorum) + rest
+        loaded, model = read(Files(File("corosync.conf", text.encode()), File("amf.conf", amf.encode())))
+        assert model is not None, check_report(loaded)
+        config = _each(loaded, loaded.values.one("nodelist").all("node"))[0]
+        self.predicted = longest_pause(loaded.values, config)
+        self.report = store_report(loaded, config)
+        super().__init__(model, 1, watchdog=1000.0)
+        for node in self.nodes.values():
+            node.start()
+        nodes = self.nodes
+        assert self.wait(lambda: all(one.is_synchronised(tuple(nodes)) for one in nodes.values()), 30)
+        self.clients = {one: self.admit(nodes[one], 4000, kv.SERVICE_NAME, StoreClient) for one in nodes}
+        self.write(1, b"first", b"1")
+
+    def _named(self, name):
+        """A rehearsal takes the names from amf.conf, which may be empty here."""
+        return self.nodes[NAMES.index(name) + 1]
+
+    def write(self, nodeid, key, value, lease=0):
+        """Repeat a write until the store acknowledges it. Return the seconds that this has taken."""
+        began = self.now
+        while isinstance(self.clients[nodeid].ask(kv.Put(key, value, lease)), kv.Failure):
+            assert self.now < began + 60, "the store does not resume"
+            self.pass_time(0.05)
+        return self.now - began
+
+    def split(self):
+        """Cut the link between two servers, which both reach the fence devices. Return those that stay on."""
+        self.split_link([1], 0)
+        self.pass_time(15)
+        return [nodeid for nodeid, node in self.nodes.items() if node.powered]
+
+
+@pytest.mark.parametrize("leader", [1, 2])
+@pytest.mark.parametrize("amf", ["", WEB], ids=["store-alone", "services"])
+def test_fence_race_is_won_by_the_holder_of_the_leader_key(leader, amf):
+    cluster = Servers(amf=amf)
+    name = NAMES[leader - 1].encode()
+    cluster.write(3 - leader, LEADER, name)
+    if amf:
+        assert cluster.wait(lambda: cluster.timelines["web"].where(cluster.now) == {1}, 20)
+    assert cluster.split() == [leader]
+    assert cluster.clients[leader].ask(kv.Range(LEADER)).entries[0].value == name
+    cluster.write(leader, b"after", b"1")
+
+
+def test_leader_key_does_not_expire_during_the_race():
+    cluster = Servers()
+    cluster.write(2, LEADER, b"beta", cluster.clients[2].ask(kv.Grant(2)).lease)
+    assert cluster.split() == [2]
+
+
+@pytest.mark.parametrize(
+    ("rest", "key", "value"),
+    [(FENCE, LEADER, b"beta"), (FENCE + KEY, b"other", b"beta"), (FENCE + KEY, LEADER, b"beta\xff")],
+    ids=["not-configured", "no-such-key", "no-such-node"],
+)
+def test_lower_id_wins_without_a_leader(rest, key, value):
+    cluster = Servers(rest=rest)
+    cluster.write(2, key, value)
+    assert cluster.split() == [1]
+
+
+def test_leader_does_not_wait_for_fence_delay():
+    cluster = Servers()
+    cluster.write(2, LEADER, b"beta")
+    cluster.nodes[1].power_off()
+    assert cluster.write(2, b"after", b"1") < 5.0
+
+
+SETUPS = {
+    "fence": (2, TWO_NODE, FENCE + KEY),
+    "three": (3, "", KEY),
+    "three-and-fence": (3, "", FENCE + KEY),
+}
+
+
+@pytest.mark.parametrize(("token", "lost"), [(1000, 1), variant(1000, 2), variant(3000, 1), variant(3000, 2)])
+@pytest.mark.parametrize("setup", SETUPS)
+def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
+    monkeypatch.setattr(guard, "FENCE_TIME", FENCE_TIME)
+    cluster = Servers(*SETUPS[setup], token=token)
+    cluster.write(lost, LEADER, NAMES[lost - 1].encode())
+    cluster.pause(lost)
+    pause = cluster.write(3 - lost, b"after", b"1")
+    assert cluster.predicted.seconds - 2.5 < pause <= cluster.predicted.seconds
+
+
+def test_two_servers_without_a_fence_wait():
+    cluster = Servers(rest=KEY)
+    assert "until that node returns" in cluster.report
+    assert cluster.split() == [1, 2]
+    assert all(isinstance(one.ask(kv.Range(LEADER)), kv.Failure) for one in cluster.clients.values())
+
+
+def test_check_names_the_pause_and_the_timeouts_only_if_the_store_is_configured():
+    report = Servers(token=3000).report
+    assert "pauses for up to 17.6 s" in report
+    assert report.endswith("ttl 47, loop_wait 5, retry_timeout 21\n")
+    assert not Servers(rest=FENCE).report
