@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -106,7 +105,10 @@ class Highest:
     def __init__(self, numbered: Iterable[tuple[float, int, Call]]) -> None:
         ordered = sorted(numbered, key=lambda one: one[0])
         self._times = [one[0] for one in ordered]
-        self._best = list(accumulate((one[1:] for one in ordered), lambda a, b: b if b[0] > a[0] else a))
+        self._best: list[tuple[int, Call]] = []
+        for _, number, call in ordered:
+            is_higher = not self._best or number > self._best[-1][0]
+            self._best.append((number, call) if is_higher else self._best[-1])
 
     def before(self, time: float) -> tuple[int, Call] | None:
         place = bisect_left(self._times, time)
