@@ -48,6 +48,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.journal",
         "aisexec.host",
         "aisexec.services",
+        "aisexec_ipc.kv",
         "aisexec_ipc.layouts",
         "libais",
         "tools.tables",
