@@ -31,6 +31,7 @@ from libais.connection.queues import Job, Queue
 from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings
 from libais.connection.streams import Events, Group
+from libais.errors import AccessError, NotSupportedError
 from libais.limits import CONNECTION_TIMEOUT
 
 if TYPE_CHECKING:
@@ -106,10 +107,19 @@ class Connection(Closing):
         self._session = session
         self._members: Link[clm.Handle, clm.Handle] = Link(session, clm.Handle, lambda handle: handle)
         try:
-            session.locks.call("connecting", lambda _: None)
+            self._connect()
         except BaseException:
             session.close()
             raise
+
+    def _connect(self) -> None:
+        try:
+            self._session.locks.call("connecting", lambda _: None)
+        except AccessError as refusal:
+            try:  # the right `store` allows no locks
+                self.kv._link.call("connecting", lambda _: None)
+            except (AccessError, NotSupportedError):
+                raise refusal from None
 
     @property
     def closed(self) -> bool:

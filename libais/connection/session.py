@@ -21,6 +21,7 @@ from libais._sa_types import decode
 from libais._threads import cancellable
 from libais._timeouts import Countdown, check_seconds, timeout_error
 from libais.errors import (
+    AccessError,
     BadHandleError,
     CsException,
     InterruptError,
@@ -208,7 +209,8 @@ class Link(Generic[H, R]):
         self._check_usable()
         self.drop_if_broken()
         if self is not self.session.locks:
-            self.session.locks._get()  # its handle notices when the daemon exits
+            with contextlib.suppress(AccessError):  # the user may have a right only for this service
+                self.session.locks._get()  # its handle notices when the daemon exits
         with deadline.holding(self._opening):
             return self._ready or self._open()
 

@@ -20,6 +20,8 @@ import libais
 from aisexec_ipc import kv as wire
 from libais import kv
 from libais.connection import kv_watches
+from tests.cluster.test_dev import AS_NOBODY
+from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 from tools.testing import Cluster, dev_node, why_no_cluster
 
@@ -165,6 +167,10 @@ def test_watch(store):
     with store.watch("w/1", revision=first) as late, pytest.raises(kv.CompactedError) as caught:
         late.get(TIMEOUT)
     assert caught.value.compacted == last
+    with store.watch("w/1") as overtaken:
+        store.call(wire.Advance(0))
+        with pytest.raises(kv.CompactedError):
+            overtaken.get(TIMEOUT)
 
 
 def test_a_watch_that_is_not_read_pauses_and_loses_nothing(store, monkeypatch):
@@ -290,6 +296,31 @@ def test_a_crash_of_the_daemon_under_a_watch_a_lease_and_calls(node, store):
     lease.renew()
     lease.revoke()
     assert changes(watch, 1) == [(b"w/1", b"")]
+
+
+WITHOUT_ROOT = """
+import libais
+with libais.connect(timeout=60) as cluster, cluster.kv.watch("k") as watch:
+    cluster.kv.put("k", "allowed")
+    print(watch.get(60).entry.value.decode())
+    try:
+        cluster.lock("k")
+    except PermissionError:
+        print("no lock")
+"""
+
+
+def test_the_right_store_is_enough_to_connect(new_cluster):
+    cluster = new_cluster("a", Settings(extra="rights {\n    store: 65534\n}\n"))
+    cluster.start()
+
+    def run_as(uid):
+        prefix = [word.replace("65534", uid) for word in AS_NOBODY]
+        program = cluster[1].popen([*prefix, sys.executable, "-c", WITHOUT_ROOT], stderr=subprocess.STDOUT)
+        return program.communicate(timeout=TIMEOUT)[0]
+
+    assert run_as("65534") == "allowed\nno lock\n"
+    assert "AccessError: connecting" in run_as("65533")
 
 
 def test_connecting_does_not_import_the_store():
