@@ -44,6 +44,7 @@ ln -s aisexec %{buildroot}%{_sbindir}/corosync
 
 %post
 /sbin/ldconfig
+systemd-sysusers aisexec.conf || :
 # The unit does not start without /etc/corosync/corosync.conf, which this node may not use.
 if grep -qsE '^[^#]*(MAIN_CONFIG_FILE=|(COROSYNC|AISEXEC)_OPTIONS=.*-[a-z]*c)' \
     /etc/default/corosync /etc/default/aisexec; then
@@ -53,12 +54,12 @@ fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
     # Only on an upgrade. After a first installation, the administrator configures and starts the daemon.
-    [ "$1" -lt 2 ] || systemctl try-restart corosync.service aisexec-exporter.service || :
+    [ "$1" -lt 2 ] || systemctl try-restart corosync.service aisexec-exporter.service aisexec-gateway.service || :
 fi
 
 %preun
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now aisexec-exporter.service corosync.service || :
+    systemctl disable --now aisexec-gateway.service aisexec-exporter.service corosync.service || :
 fi
 
 %postun
@@ -78,6 +79,7 @@ fi
 %{_libdir}/lib*.so*
 %{_libdir}/pkgconfig/*
 %{_prefix}/lib/systemd/system/*
+%{_prefix}/lib/sysusers.d/aisexec.conf
 %{_datadir}/aisexec
 %{_datadir}/bash-completion/completions/aisctl
 %{_datadir}/fish/vendor_completions.d/aisctl.fish

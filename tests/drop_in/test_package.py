@@ -113,6 +113,8 @@ def test_content(package: Path) -> None:
         "/lib/systemd/system/aisexec.service",
         "/lib/systemd/system/corosync.service",
         "/lib/systemd/system/aisexec-exporter.service",
+        "/lib/systemd/system/aisexec-gateway.service",
+        "/usr/lib/sysusers.d/aisexec.conf",
         "/usr/share/aisexec/aisexec.rules.yml",
         "/usr/share/aisexec/logrotate",
         "/usr/include/ais/openais/saCkpt.h",

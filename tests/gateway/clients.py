@@ -1,0 +1,152 @@
+"""Two small clients of etcd's API. Both take and return the JSON form of the messages."""
+
+import http.client
+import json
+import socket
+import struct
+from collections import defaultdict
+from contextlib import closing
+from urllib.parse import unquote
+
+from google.protobuf import json_format
+from h2 import events
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+
+from tests.gateway.servers import TIMEOUT, port_of
+from tools.gateway import api, json_codec
+from tools.gateway.messages import CLASSES
+
+METHODS = {one.json_path: one for one in api.METHODS}
+
+
+class JsonClient:
+    def __init__(self, url, context=None):
+        self._address, self._context = ("127.0.0.1", port_of(url)), context
+        self._connection = self._connect()
+
+    def _connect(self):
+        if self._context is None:
+            connection = http.client.HTTPConnection(*self._address, timeout=TIMEOUT)
+        else:
+            connection = http.client.HTTPSConnection(*self._address, timeout=TIMEOUT, context=self._context)
+        connection.connect()
+        return connection
+
+    def close(self):
+        self._connection.close()
+
+    def request(self, verb, path, body=None, headers=None):
+        """Return the HTTP status and the decoded body."""
+        self._connection.request(verb, path, body, headers or {})
+        response = self._connection.getresponse()
+        return response.status, json.loads(response.read())
+
+    def call(self, path, request):
+        """Return the answer, or for an error its `code`, `message` and `http` status."""
+        status, answer = self.request("POST", f"/v3/{path}", json.dumps(request))
+        if status != 200:
+            return {"code": answer["code"], "message": answer["message"], "http": status}
+        return answer.get("result", answer)
+
+    def watch(self, *requests):
+        """Yield the answers of a watch stream, and at last its error, if any."""
+        with closing(self._connect()) as connection:
+            connection.request("POST", "/v3/watch", "".join(map(json.dumps, requests)))
+            with connection.getresponse() as response:
+                for line in map(json.loads, response):
+                    yield line.get("result") or line["error"]
+
+
+def frame(message):
+    return struct.pack("!BI", 0, len(message)) + message
+
+
+def encode(path, request):
+    return frame(
+        next(json_codec.requests(METHODS[path].request, json.dumps(request).encode())).SerializeToString()
+    )
+
+
+class GrpcClient:
+    def __init__(self, url, context=None):
+        self.sock = socket.create_connection(("127.0.0.1", port_of(url)), TIMEOUT)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context is not None:
+            context.set_alpn_protocols(["h2"])
+            self.sock = context.wrap_socket(self.sock, server_hostname="127.0.0.1")
+        self.h2 = H2Connection(H2Configuration(header_encoding="ascii"))
+        self.h2.initiate_connection()
+        self._data = defaultdict(bytearray)
+        self._trailers = {}
+
+    def close(self):
+        self.sock.close()
+
+    def flush(self):
+        self.sock.sendall(self.h2.data_to_send())
+
+    def receive(self):
+        """Handle the next bytes from the server. Raises ConnectionError at the end."""
+        self.flush()
+        data = self.sock.recv(1 << 16)
+        if not data:
+            raise ConnectionResetError
+        for event in self.h2.receive_data(data):
+            if isinstance(event, events.DataReceived):
+                self._data[event.stream_id] += event.data
+                self.h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+            elif "grpc-status" in dict(getattr(event, "headers", ())):
+                self._trailers[event.stream_id] = dict(event.headers)
+
+    def open(self, path, *headers):
+        """Begin a call by its JSON or gRPC path, and return its stream."""
+        name = METHODS[path].grpc_path if path in METHODS else path
+        stream = self.h2.get_next_available_stream_id()
+        fixed = [
+            (":method", "POST"), (":scheme", "http"), (":path", f"/etcdserverpb.{name}"),
+            (":authority", "localhost"), ("content-type", "application/grpc"), ("te", "trailers"),
+        ]  # fmt: skip
+        self.h2.send_headers(stream, [*fixed, *headers])
+        return stream
+
+    def write(self, stream, data, *, is_last=False):
+        while data and stream not in self._trailers:
+            size = min(self.h2.local_flow_control_window(stream), self.h2.max_outbound_frame_size)
+            if size:
+                self.h2.send_data(stream, data[:size], end_stream=is_last and size >= len(data))
+                data = data[size:]
+            else:
+                self.receive()
+        self.flush()
+
+    def read(self, stream, path):
+        """Return the next answer of a stream, or its `code` and `message` at the end."""
+        data = self._data[stream]
+        while len(data) < 5 or len(data) < 5 + int.from_bytes(data[1:5]):
+            if trailers := self._trailers.get(stream):
+                return {
+                    "code": int(trailers["grpc-status"]),
+                    "message": unquote(trailers.get("grpc-message", "")),
+                }
+            self.receive()
+        end = 5 + int.from_bytes(data[1:5])
+        message = CLASSES[METHODS[path].response].FromString(bytes(data[5:end]))
+        del data[:end]
+        return json_format.MessageToDict(message, preserving_proto_field_name=True)
+
+    def call(self, path, request):
+        stream = self.open(path)
+        self.write(stream, encode(path, request), is_last=True)
+        return self.read(stream, path)
+
+    def watch(self, *requests, headers=()):
+        stream = self.open("watch", *headers)
+        self.write(stream, b"".join(encode("watch", one) for one in requests))
+        try:
+            while "code" not in (answer := self.read(stream, "watch")):
+                yield answer
+        except GeneratorExit:
+            self.h2.reset_stream(stream)
+            raise
+        yield answer

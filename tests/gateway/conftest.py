@@ -1,0 +1,18 @@
+"""A one-node daemon with a gateway, which the tests of a module share."""
+
+import pytest
+
+from tests.gateway.servers import gateway
+from tools.testing import dev_node
+
+
+@pytest.fixture(scope="module")
+def node():
+    with dev_node() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def url(node, tmp_path_factory):
+    with gateway(node, tmp_path_factory.mktemp("gateway")) as served:
+        yield served

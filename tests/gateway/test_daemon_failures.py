@@ -1,0 +1,59 @@
+"""The gateway tells its clients when the daemon is gone, and serves again when it is back."""
+
+import signal
+from contextlib import closing
+
+import pytest
+
+from tests.gateway.clients import GrpcClient, JsonClient
+from tests.gateway.servers import TIMEOUT
+from tests.harness.wait import wait_until
+
+KEY = {"key": "YQ=="}
+WATCH = {"create_request": KEY}
+
+
+def wait_healthy(client):
+    wait_until(lambda: client.request("GET", "/health")[0] == 200, TIMEOUT, "the gateway to reconnect")
+
+
+def test_restart_of_the_daemon_ends_watches_and_keeps_keys(node, url):
+    with closing(JsonClient(url)) as client, closing(GrpcClient(url)) as grpc:
+        written = client.call("kv/put", {**KEY, "value": "Yg=="})["header"]
+        watches = [client.watch(WATCH), grpc.watch(WATCH), grpc.watch(WATCH, headers=[("hasleader", "true")])]
+        assert all(next(watch)["created"] for watch in watches)
+        node.stop()
+        errors = [error for watch in watches for error in watch]
+        assert [error["code"] for error in errors] == [14, 14, 14]
+        assert [error["message"] == "etcdserver: no leader" for error in errors] == [False, False, True]
+        assert client.request("GET", "/health")[0] == 503
+        assert client.call("kv/put", KEY) == {"code": 14, "message": "etcdserver: no leader", "http": 503}
+        node.start()
+        wait_healthy(client)
+        answer = grpc.call("kv/range", KEY)
+        assert answer["kvs"][0]["value"] == "Yg=="
+        assert answer["header"]["cluster_id"] == written["cluster_id"]
+        assert int(answer["header"]["raft_term"]) >= int(written["raft_term"])
+
+
+@pytest.mark.more
+def test_hung_daemon_ends_watches(node, url):
+    with closing(JsonClient(url)) as client:
+        watch = client.watch(WATCH)
+        assert next(watch)["created"]
+        node._daemon.send_signal(signal.SIGSTOP)
+        try:
+            assert [error["code"] for error in watch] == [14]
+        finally:
+            node._daemon.send_signal(signal.SIGCONT)
+        wait_healthy(client)
+
+
+@pytest.mark.more
+def test_idle_watch_is_told_of_progress(url):
+    with closing(JsonClient(url)) as client:
+        wait_healthy(client)
+        with closing(client.watch({"create_request": {**KEY, "progress_notify": True}})) as watch:
+            assert next(watch)["created"]
+            header = client.call("kv/put", {"key": "Yg=="})["header"]
+            assert {"header": header} in watch

@@ -1,0 +1,139 @@
+"""`aisctl gateway`: the certificates of the etcd gateway."""
+
+from __future__ import annotations
+
+import grp
+import os
+import re
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import click
+
+from aisexec.config.gateway import read_gateway
+from aisexec.config.load import config_path
+from aisexec.config.problems import Problems
+
+from ..gateway import certificates
+from ..gateway.certificates import Pair
+from . import output
+from .output import CommandError
+
+DIRECTORY: Final = "/etc/corosync/gateway"
+GROUP: Final = "aisexec-gateway"
+DAYS: Final = 3650
+LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
+
+_CLIENT_NAME: Final = re.compile(r"\w[\w.@-]{0,63}", re.ASCII)
+_HOST: Final = re.compile(r"[\w.:*-]{1,253}", re.ASCII)
+
+directory_option = click.option(
+    "--dir", "directory", type=Path, default=DIRECTORY, metavar="DIRECTORY",
+    help=f"Directory of the certificates (default: {DIRECTORY}).",
+)  # fmt: skip
+days_option = click.option(
+    "--days", type=click.IntRange(1, certificates.AUTHORITY_DAYS), default=DAYS, metavar="N",
+    help=f"Days for which the certificate is valid (default: {DAYS}).",
+)  # fmt: skip
+
+
+def _write(path: Path, data: bytes, mode: int, gid: int = -1) -> None:
+    """Replace a file at once, and never let a key be readable by others meanwhile."""
+    descriptor, temporary = tempfile.mkstemp(dir=path.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            file.write(data)
+            os.fchown(descriptor, -1, gid)
+            os.fchmod(descriptor, mode)
+        os.replace(temporary, path)
+    finally:
+        with suppress(FileNotFoundError):
+            os.unlink(temporary)
+
+
+def _store(directory: Path, name: str, pair: Pair, gid: int = -1) -> dict[str, str]:
+    certificate, key = directory / f"{name}.crt", directory / f"{name}.key"
+    if certificate.exists() or key.exists():
+        output.confirm(f"Replace {certificate} and its key?")
+    _write(key, pair.key, 0o600 if gid < 0 else 0o640, gid)
+    _write(certificate, pair.certificate, 0o644)
+    return {"certificate": str(certificate), "key": str(key), "ca": str(directory / "ca.crt")}
+
+
+def _authority(directory: Path) -> Pair:
+    try:
+        return Pair((directory / "ca.crt").read_bytes(), (directory / "ca.key").read_bytes())
+    except FileNotFoundError as error:
+        advice = "Run this on the machine on which `aisctl gateway server-cert` has created the authority."
+        raise CommandError(f"{error.filename} does not exist.\n{advice}") from None
+
+
+def _hosts_of_nodes() -> list[str]:
+    try:
+        members = read_gateway(config_path(), "", Problems()).members
+    except (FileNotFoundError, ValueError):
+        return []
+    return [host for one in members for host in (one.name, one.address) if _HOST.fullmatch(host)]
+
+
+def _gateway_gid() -> int:
+    with suppress(KeyError):
+        if os.geteuid() == 0:
+            return grp.getgrnam(GROUP).gr_gid
+    output.warn(f"Only you can read server.key. Let the gateway's group {GROUP} read it.")
+    return -1
+
+
+@click.command()
+@click.argument("hosts", metavar="[HOST]...", nargs=-1)
+@directory_option
+@days_option
+@output.yes_option
+@output.json_option
+def server_cert(hosts: Sequence[str], directory: Path, days: int) -> None:
+    """Create one certificate for the gateways of all nodes, and a certificate authority if there is none.
+
+    It is valid for loopback, for the names and ring0 addresses of the nodelist, and for each HOST. Copy
+    ca.crt, server.crt and server.key to all nodes. Keep ca.key secret: it can admit any client.
+    """
+    if wrong := [host for host in hosts if not _HOST.fullmatch(host)]:
+        raise CommandError(f"{wrong[0]!r} is not a host name or an address", output.USAGE)
+    names = list(dict.fromkeys([*hosts, *_hosts_of_nodes(), *LOOPBACK]))
+    if not directory.exists():
+        directory.mkdir(parents=True)
+        directory.chmod(0o755)
+    if not any((directory / name).exists() for name in ("ca.crt", "ca.key")):
+        _store(directory, "ca", certificates.new_authority())
+    try:
+        pair = certificates.new_server(_authority(directory), names, days)
+    except (ValueError, TypeError) as error:
+        raise CommandError(f"cannot sign with the authority in {directory}: {error}") from None
+    files = _store(directory.absolute(), "server", pair, _gateway_gid())
+    text = (
+        f"Created a certificate for {', '.join(names)}. Add to section kv of corosync.conf:\n"
+        f"    tls_certificate: {files['certificate']}\n"
+        f"    tls_key: {files['key']}\n"
+        f"    tls_client_ca: {files['ca']}"
+    )
+    output.result({**files, "hosts": names}, text)
+
+
+@click.command()
+@click.argument("name")
+@directory_option
+@days_option
+@output.yes_option
+@output.json_option
+def client_cert(name: str, directory: Path, days: int) -> None:
+    """Create client-NAME.crt and client-NAME.key. Their holder can read and write the whole store."""
+    if not _CLIENT_NAME.fullmatch(name):
+        raise CommandError("NAME must have 1 to 64 letters, digits or the signs _.@-", output.USAGE)
+    try:
+        pair = certificates.new_client(_authority(directory), name, days)
+    except (ValueError, TypeError) as error:
+        raise CommandError(f"cannot sign with the authority in {directory}: {error}") from None
+    files = _store(directory, f"client-{name}", pair)
+    output.result(files, f"Give the client {files['certificate']}, {files['key']} and {files['ca']}.")
