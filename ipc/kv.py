@@ -24,6 +24,8 @@ ITEMS_MAX: Final = 4096
 KEYS_MAX: Final = 250_000
 KEYS_PER_CALL_MAX: Final = 2 * KEYS_MAX
 """The keys in all ranges of one transaction together."""
+DELETIONS_MAX: Final = 10_000
+"""The keys that one call deletes, and so also the keys of one lease. More would hold up the token."""
 STORE_BYTES_MAX: Final = 64 * 1024 * 1024
 """The size of all keys and values."""
 HISTORY_EVENTS_MAX: Final = 20_000
@@ -38,7 +40,10 @@ CALLS_MAX: Final = 10_000
 CALL_BYTES_MAX: Final = 64 * 1024 * 1024
 """The size of those calls."""
 CALL_TIMEOUT: Final = 7.0
-"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit."""
+"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit.
+
+The daemon holds all answers back while it synchronises with a new ring, so clients need their own timeout.
+"""
 REVISION_JUMP: Final = 1_000_000_000
 """How far `aisctl state go-on` and a restore raise the revision, so that no number is used twice."""
 
@@ -321,6 +326,13 @@ class Answer(NamedTuple):
     call: int
     header: Header
     result: Result
+
+
+def may_write(request: Request) -> bool:
+    """Return True if a request may change the store, so that it goes to the journal and is never repeated."""
+    if isinstance(request, Txn):
+        return any(map(may_write, request.success + request.failure))
+    return isinstance(request, Put | Delete | Compact | Advance | Grant | Revoke)
 
 
 def prefix_end(prefix: bytes) -> bytes:

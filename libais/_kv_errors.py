@@ -49,7 +49,8 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.DUPLICATE_KEY: (InvalidParamError, "a branch of a transaction may write each key only once"),
     Error.TOO_MANY_OPERATIONS: (
         InvalidParamError,
-        f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels",
+        f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels, and a"
+        f" call may delete {kv.DELETIONS_MAX} keys: make smaller calls",
     ),
     Error.TOO_LARGE: (
         TooBigError,
@@ -64,8 +65,8 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.FUTURE_REVISION: (InvalidParamError, "the store has not reached this revision"),
     Error.NO_SPACE: (
         NoSpaceError,
-        f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases):"
-        " delete some",
+        f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases), or"
+        f" the lease has {kv.DELETIONS_MAX} keys: delete some",
     ),
     Error.TOO_MANY_REQUESTS: (
         TryAgainError,
@@ -78,13 +79,6 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
         "the store needs a quorum provider in corosync.conf, and no node may run release 1.3.4",
     ),
 }
-
-
-def may_write(request: Request) -> bool:
-    """Return True if repeating a request could change the store twice."""
-    if isinstance(request, kv.Txn):
-        return any(map(may_write, request.success + request.failure))
-    return isinstance(request, (kv.Put, kv.Delete, kv.Compact, kv.Advance, kv.Grant, kv.Revoke))
 
 
 def describe(request: Request) -> str:
@@ -103,7 +97,7 @@ def error_of(request: Request, failure: Failure) -> CsException:
         assert isinstance(error, CompactedError)
         error.compacted = failure.compacted
         return error
-    if failure.error is Error.TIMEOUT and may_write(request):
+    if failure.error is Error.TIMEOUT and kv.may_write(request):
         return unanswered(request, TimedOutError, "the store has not confirmed it")
     kind, advice = _ERRORS[failure.error]
     return with_builtin(kind(describe(request), advice=advice))
@@ -111,6 +105,6 @@ def error_of(request: Request, failure: Failure) -> CsException:
 
 def unanswered(request: Request, kind: type[CsException], reason: str) -> CsException:
     """Return the exception for a call that was sent and has got no answer.  `kind` is that for a read."""
-    if may_write(request):
+    if kv.may_write(request):
         return with_builtin(OutcomeUnknownError(f"{describe(request)}: {reason}"))
     return with_builtin(kind(describe(request), advice=reason))

@@ -14,7 +14,7 @@ from aisexec_ipc.kv import Answer, Failure, Request
 from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
-from libais._kv_errors import describe, error_of, may_write, unanswered
+from libais._kv_errors import describe, error_of, unanswered
 from libais.errors import (
     CsException,
     InvalidParamError,
@@ -157,7 +157,7 @@ class Calls:
             if call.answer is None:
                 raise unanswered(request, LibraryError, CONNECTION_LOST) from None
         except deadline.Expired:
-            if not may_write(request):
+            if not kv.may_write(request):
                 raise
         if call.answer is None:
             raise unanswered(request, TimedOutError, NO_ANSWER)

@@ -29,7 +29,7 @@ from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
 from aisexec.services.kv import records as kv_records
-from aisexec.services.kv.persistence import _decode as load_store
+from aisexec.services.kv.persistence import load_store
 from aisexec.services.kv.replica import REVISION_MAX
 from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.msg.items import MSG_STORED

@@ -10,7 +10,7 @@ from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
-from libais._kv_errors import describe, error_of, may_write, unanswered
+from libais._kv_errors import describe, error_of, unanswered
 from libais._kv_operations import (
     Data,
     Operations,
@@ -210,7 +210,7 @@ async def _call_once(dispatcher: Dispatcher, request: Request, end: float) -> An
     try:
         await signal.await_(lambda: bool(answers), end)
     except deadline.Expired:
-        if not may_write(request):
+        if not kv.may_write(request):
             raise
     if not answers:
         raise unanswered(request, TimedOutError, NO_ANSWER)

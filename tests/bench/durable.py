@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import libais
 from libais import ckpt
 from tests.bench.ring import CLIENT_NICE
 from tests.harness.cluster import Cluster, prefix
@@ -29,7 +30,7 @@ from tests.harness.wait import wait_until
 from tools.bench.figures import BenchError
 from tools.lab import Network
 
-ETCD, OURS = "etcd", "aisexec"
+ETCD, OURS, STORE = "etcd", "aisexec", "store"
 CLIENTS = (1, 16)
 SIZE = 100
 NODES = 3
@@ -135,7 +136,7 @@ def client(kind: str, number: int, seconds: float, address: str = "") -> list[fl
     """Wait for the start signal, write for `seconds`, and return the latency of each write."""
     key, found = f"client{number}", []
     with contextlib.ExitStack() as stack:
-        write = _etcd_writer(address, key) if kind == ETCD else _own_writer(stack, key)
+        write = _etcd_writer(address, key) if kind == ETCD else _own_writer(stack, kind, key)
         write(bytes(SIZE))
         print(flush=True)
         sys.stdin.readline()
@@ -149,7 +150,10 @@ def client(kind: str, number: int, seconds: float, address: str = "") -> list[fl
     return found
 
 
-def _own_writer(stack: contextlib.ExitStack, key: str) -> Callable[[bytes], object]:
+def _own_writer(stack: contextlib.ExitStack, kind: str, key: str) -> Callable[[bytes], object]:
+    if kind == STORE:
+        store = stack.enter_context(libais.connect()).kv
+        return lambda data: store.put(key, data)
     handle = stack.enter_context(ckpt.Handle(retry_for=TIMEOUT))
     mapping = stack.enter_context(handle.mapping("bench"))
     return lambda data: mapping.__setitem__(key, data)

@@ -203,7 +203,10 @@ def test_handles_with_asyncio(node, patient):
                 break
             assert (await asking).data == b"answer"
             await handle.asend("orders", b"last")
-            assert [one.data for one in await handle.abrowse("orders")] == [b"last"]
+            with libais.timeout(TIMEOUT):  # the removal of the question may still be under way
+                while len(browsed := await handle.abrowse("orders")) > 1:
+                    await asyncio.sleep(0.01)
+            assert [one.data for one in browsed] == [b"last"]
             assert [one.data for one in await orders.aget_many()] == [b"last"]
             jobs = await handle.awork_queue("nothing")
             for wait in orders.aget, jobs.aget, handle.aevents().__anext__:

@@ -29,7 +29,7 @@ from aisexec.services.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Fu
 from aisexec.services.kv.replica import Outcome, Replica
 from aisexec.services.kv.store import Stamp
 from aisexec.services.kv.transfer import Have, Receiver, choose_sender, parts_of
-from aisexec.services.kv.validation import may_write, validate
+from aisexec.services.kv.validation import validate
 from aisexec.services.kv.watches import Caller
 from aisexec.services.ledger.control import LEVEL_KEY
 from aisexec.services.ledger.engine import Ledger
@@ -163,7 +163,7 @@ class KeyValue(KeyValueSocket):
         if is_upgrading or self._has_older_member:
             raise RefusedError(Error.UNSUPPORTED)
         other = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
-        self._clients.calls.add(caller, request, Function.WRITE if may_write(request) else other, body)
+        self._clients.calls.add(caller, request, Function.WRITE if kv.may_write(request) else other, body)
         if not self._durable.is_writable:
             self._durable.want()
         self._send_calls()
@@ -227,7 +227,7 @@ class KeyValue(KeyValueSocket):
         call = self._clients.calls.get(serial) if sender == self.context.nodeid else None
         if not self._is_serving:  # no member applies it
             if call is not None:
-                call.is_sent, self._clients.calls.unsent[serial] = False, call
+                self._clients.calls.unsent[serial] = call
             return
         self._prepare()
         if function is Function.READ:

@@ -36,7 +36,7 @@ class Persistence:
         if not entries:
             return
         try:
-            store = _decode(entries)
+            store = load_store(entries)
         except (KeyError, ValueError, struct.error) as error:
             raise IncompleteError(f"a readable key-value store ({error})") from None
         store.history.compact(store.revision + 1)
@@ -109,7 +109,8 @@ class Persistence:
             journal.put(key, value)
 
 
-def _decode(entries: Mapping[bytes, Buffer]) -> Store:
+def load_store(entries: Mapping[bytes, Buffer]) -> Store:
+    """Return the store in these journal entries. May raise KeyError, ValueError or struct.error."""
     store = records.empty_store(bytes(entries[HEAD_KEY]))
     leases = (LEASE.unpack(value) for key, value in entries.items() if key.startswith(LEASE_PREFIX))
     store.leases = {lease: Lease(ttl) for lease, ttl in leases}

@@ -44,6 +44,9 @@ class Transaction:
         step = self._choose(operation)
         steps = list(_leaves(step))
         self._check_puts([one for one in steps if isinstance(one, kv.Put)])
+        deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
+        if deletions > kv.DELETIONS_MAX:
+            raise RefusedError(Error.TOO_MANY_OPERATIONS)
         for one in steps:
             if isinstance(one, kv.Range):
                 self._check_range(one)
@@ -73,12 +76,17 @@ class Transaction:
 
     def _check_puts(self, puts: list[kv.Put]) -> None:
         store, keys, size = self._store, 0, 0
+        attached: dict[int, int] = {}
         for put in puts:
             previous = store.entries.get(put.key)
             if previous is None and (put.keeps_value or put.keeps_lease):
                 raise RefusedError(Error.KEY_NOT_FOUND)
             if put.lease and put.lease not in store.leases:
                 raise RefusedError(Error.LEASE_NOT_FOUND)
+            if put.lease and put.key not in store.leases[put.lease].keys:
+                attached[put.lease] = attached.get(put.lease, len(store.leases[put.lease].keys)) + 1
+                if attached[put.lease] > kv.DELETIONS_MAX:
+                    raise RefusedError(Error.NO_SPACE)
             if previous is None:
                 keys, size = keys + 1, size + len(put.key) + len(put.value)
             elif not put.keeps_value:

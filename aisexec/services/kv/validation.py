@@ -22,13 +22,6 @@ def validate(request: Request) -> None:
         raise RefusedError(Error.TTL_TOO_LARGE)
 
 
-def may_write(request: Request) -> bool:
-    """Return True if a request has to be written to the journal, whatever the store contains."""
-    if isinstance(request, kv.Txn):
-        return any(map(may_write, request.success + request.failure))
-    return isinstance(request, kv.Put | kv.Delete | kv.Compact | kv.Advance | kv.Grant | kv.Revoke)
-
-
 def _validate_operation(operation: Operation, allowed: int) -> None:
     if isinstance(operation, kv.Txn):
         count = max(map(len, operation))

@@ -7,7 +7,7 @@ import pytest
 from aisexec.services.kv import history, transfer
 from aisexec.services.kv.store import SINGLE_DELETIONS_MAX, Lease, Store
 from aisexec.services.kv.transactions import Transaction
-from aisexec.services.kv.validation import may_write, validate
+from aisexec.services.kv.validation import validate
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Compare, Delete, Error, Put, Range, RefusedError, Relation, Target, Txn
 
@@ -96,9 +96,20 @@ def test_full_store_still_takes_smaller_values_and_deletions(monkeypatch):
     assert call(store, Delete(b"a")).total == 1
 
 
+def test_no_call_and_no_lease_deletes_more_keys_than_the_limit(monkeypatch):
+    monkeypatch.setattr(kv, "DELETIONS_MAX", 2)
+    store = Store()
+    store.leases[7] = Lease(5)
+    for put in Put(b"a", lease=7), Put(b"b", lease=7), Put(b"b", lease=7), Put(b"c"):
+        call(store, put)
+    assert refusal(store, Put(b"c", lease=7)) is Error.NO_SPACE
+    assert refusal(store, Txn((), (Delete(b"a", b"c"), Delete(b"c")))) is Error.TOO_MANY_OPERATIONS
+    assert call(store, Delete(b"a", b"c")).total == 2
+
+
 def test_only_requests_that_cannot_write_are_reads():
-    assert not may_write(Txn((), (Range(b"a"), Txn((), (Range(b"b"),)))))
-    assert may_write(Txn((), (), (Txn((), (), (Delete(b"b"),)),)))
+    assert not kv.may_write(Txn((), (Range(b"a"), Txn((), (Range(b"b"),)))))
+    assert kv.may_write(Txn((), (), (Txn((), (), (Delete(b"b"),)),)))
 
 
 @pytest.mark.parametrize("count", [3, SINGLE_DELETIONS_MAX + 1])
