@@ -59,6 +59,7 @@ from aisexec.sim.cluster.history import (
 )
 from aisexec.totem.types import RingId
 from aisexec_ipc.layouts.cpg import Reason
+from tests.sim.test_kv_checkers import BAD as OF_STORE
 from tests.sim.test_service_checkers import BAD as OF_SERVICES
 
 A, B, C = (1, 0), (2, 0), (3, 0)
@@ -289,7 +290,8 @@ def test_corrupted_history_is_rejected(
 
 
 def test_each_checker_has_bad_histories() -> None:
-    assert {bad[1] for bad in BAD} | {bad[1] for bad in OF_SERVICES} == set(ALL)
+    of_store = {bad[0].check for bad in OF_STORE.values()}
+    assert {bad[1] for bad in BAD} | {bad[1] for bad in OF_SERVICES} | of_store == set(ALL)
 
 
 def test_only_limits_are_checked_after_corrupted_frames() -> None:
