@@ -18,7 +18,7 @@ from tools.aisctl.main import main as aisctl
 from tools.gateway import access, command
 
 KEY = {"key": "YQ=="}
-NAMED, STRANGER = 61001, 61002
+NAMED, UNNAMED = 61001, 61002
 TLS_FILES = "tls_certificate: {0}/server.crt\ntls_key: {0}/server.key\ntls_client_ca: {0}/ca.crt\n"
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to connect as other users")
@@ -79,12 +79,12 @@ def as_user(uid):
 def test_only_named_users_are_admitted_without_tls(node, tmp_path):
     with gateway(node, tmp_path, f"kv {{\nlisten: {LOOPBACK}\n}}\nrights {{\nstore: {NAMED}\n}}\n") as url:
         for kind in (JsonClient, GrpcClient):
-            with as_user(STRANGER):
-                stranger = kind(url)
-            with closing(stranger):
-                answer = stranger.call("kv/put", KEY)
+            with as_user(UNNAMED):
+                unnamed = kind(url)
+            with closing(unnamed):
+                answer = unnamed.call("kv/put", KEY)
             assert answer["code"] == 7
-            assert f"uid {STRANGER} may not use the store" in answer["message"]
+            assert f"uid {UNNAMED} may not use the store" in answer["message"]
             with as_user(NAMED):
                 named = kind(url)
             with closing(named):

@@ -20,7 +20,7 @@ class LeaseTimers:
         self._count = 0
 
     def stop(self) -> None:
-        """Stop counting at the end of a ring. The next ring may have other members, and numbers anew."""
+        """Stop counting at the end of a ring. The next ring numbers its renewals from the start."""
         for lease in list(self._renewals):
             self.forget(lease)
         self._count = 0
