@@ -6,6 +6,7 @@ Services do no I/O. They act only through the `Context` that they are given.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
+from dataclasses import dataclass
 from typing import ClassVar, NamedTuple, Protocol
 
 from aisexec.icmap import Icmap
@@ -30,6 +31,16 @@ class Client(NamedTuple):
     pid: int
     uid: int
     gid: int
+
+
+@dataclass(slots=True)
+class Pipeline:
+    """The calls of a client that is answered by events. It implements `aisexec.turn.callers.Caller`."""
+
+    pid: int
+    depth: int = 0
+    """The most calls that were recently under way at once."""
+    unanswered: int = 0
 
 
 class Context(Protocol):
@@ -300,6 +311,10 @@ class Service:
 
     def counters(self) -> Mapping[str, int]:
         """Return the service's statistics, by name."""
+        return {}
+
+    def take_pipelines(self) -> Mapping[int, Pipeline]:
+        """Return the clients that have made calls since the last time, if events answer these calls."""
         return {}
 
     def start(self) -> None:

@@ -331,7 +331,7 @@ cdef class Turn:
         if now >= self.callers_due:
             self.callers_due = now + _check_interval
             self.clients.answered = set()
-            self.callers_starved = len(answered) > 1 and self.polling.are_callers_starved(answered, now)
+            self.callers_starved = self.polling.are_callers_starved(answered, now)
         while self.callers_starved and not self.is_full() and self.send_to_clients():
             self.clients.announce()
             if not self.polling.waited_for_callers(self.environment.now() - now):

@@ -1,8 +1,8 @@
 """Delays the token briefly for clients that make one call after another but are starved of CPU.
 
 A token that circulates at full speed picks up one call per visit, and takes the CPU from the clients that
-were answered and would make the next calls. Waiting lets one visit take the calls of several clients. The
-token never waits for a single client, or when there are enough CPUs.
+were answered and would make the next calls. Waiting lets one visit take several calls. The token never waits
+for a single client that makes one call at a time, or when there are enough CPUs.
 """
 
 from __future__ import annotations
@@ -16,9 +16,7 @@ CALLERS_MAX: Final = 256
 """The maximum number of answered clients that are tracked between two checks."""
 
 AWAY_MIN: Final = 2
-"""The token waits only for at least this many busy clients, and keeps waiting while this many have not
-called.
-"""
+"""The token waits only if busy clients keep this many calls under way, and while this many are to come."""
 
 PAUSE: Final = 0.0003
 """The seconds between checks whether the awaited clients have made their next calls."""
@@ -28,13 +26,17 @@ PAUSES_OF_A_ROTATION_MAX: Final = 0.003
 
 
 class Caller(Protocol):
-    """The part of a client connection that this module uses."""
+    """A client's connection, or its `Pipeline` if its service answers by events."""
 
     @property
     def pid(self) -> int: ...
     @property
-    def is_answered(self) -> bool:
-        """True if all of the client's requests have been answered."""
+    def depth(self) -> int:
+        """The calls that the client keeps under way at once."""
+
+    @property
+    def unanswered(self) -> int:
+        """The calls that are under way now."""
 
 
 class Callers:
@@ -47,10 +49,10 @@ class Callers:
         self._watched = 0
 
     def look(self, answered: Mapping[int, Caller], now: float) -> bool:
-        """Return whether several busy clients lack CPU time. `answered` are those since the last call."""
+        """Return whether busy clients lack CPU time. `answered` are the clients since the last call."""
         self._busy = [caller for number, caller in answered.items() if number in self._before]
         self._before = answered
-        if len(self._busy) < AWAY_MIN:
+        if sum(caller.depth for caller in self._busy) < AWAY_MIN:
             return False
         if all(caller.pid != self._watched for caller in self._busy):
             self._watched = self._busy[0].pid
@@ -63,6 +65,7 @@ class Callers:
         A visit always waits once, because the clients that wait for the ring are about to be answered.
         """
         left = PAUSES_OF_A_ROTATION_MAX / max(1, members) - waited
-        if left <= 0 or (waited >= PAUSE and sum(caller.is_answered for caller in self._busy) < AWAY_MIN):
+        to_come = (caller.depth - caller.unanswered for caller in self._busy)
+        if left <= 0 or (waited >= PAUSE and sum(to_come) < AWAY_MIN):
             return 0.0
         return min(PAUSE, left)

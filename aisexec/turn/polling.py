@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from aisexec.node.executive import Executive
 from aisexec.turn._environment import Environment
-from aisexec.turn.callers import Callers
+from aisexec.turn.callers import Caller, Callers
 from aisexec.turn.pacing import pause
 from aisexec.turn.slow_readers import FAR_BEHIND, TOKEN_SHARE, Reader, SlowReaders
 from aisexec.turn.starvation import Starvation
@@ -64,9 +64,12 @@ class ClientPolling:
             self._environment.pause(wait)
 
     def are_callers_starved(self, answered: Iterable[int], now: float) -> bool:
-        """Return whether busy clients are starved of CPU. `answered` are the clients since the last call."""
+        """Return whether busy clients are starved of CPU. `answered` had a response since the last call."""
         there = self._server.connections
-        return self._callers.look({client: there[client] for client in answered if client in there}, now)
+        callers: dict[int, Caller] = {client: there[client] for client in answered if client in there}
+        for service in self._executive.services.values():
+            callers.update(service.take_pipelines())
+        return self._callers.look(callers, now)
 
     def waited_for_callers(self, so_far: float) -> bool:
         """Wait for busy clients' next calls if worthwhile, and return whether it waited.

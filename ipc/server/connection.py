@@ -143,9 +143,14 @@ class Connection(ConnectionState):
         return self.creds.pid
 
     @property
-    def is_answered(self) -> bool:
-        """True if every request has had a response.  It stays false after a request that has none."""
-        return self.stats.responses == self.stats.requests
+    def depth(self) -> int:
+        """The calls that the client keeps under way at once: it waits for each response."""
+        return 1
+
+    @property
+    def unanswered(self) -> int:
+        """0 if every request has had a response, and else 1.  It stays 1 after a request that has none."""
+        return int(self.stats.responses != self.stats.requests)
 
     def respond(self, message: Buffer) -> None:
         """Send the response to a request.  Each request gets exactly one, no longer than its C struct."""

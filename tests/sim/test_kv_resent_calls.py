@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from aisexec.services.base import Client
 from aisexec.services.kv.calls import Calls
 from aisexec.services.kv.messages import Function
 from aisexec.services.kv.watches import Caller
@@ -14,6 +15,7 @@ from aisexec_ipc import kv
 def test_write_that_waits_to_be_sent_again_is_neither_refused_nor_repeated(event):
     fail = Mock()
     calls = Calls(Mock(now=0.0), fail)
+    calls.pipelines.add(Client(1, 1, 0, 0))
     calls.add(Caller(1, 1), kv.Put(b"k"), Function.WRITE, b"")
     calls.unsent.popitem()[1].is_sent = True
     calls.send_again()

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from aisexec.services.base import Context
 from aisexec.services.kv.messages import Function
+from aisexec.services.kv.pipelines import Pipelines
 from aisexec.services.kv.watches import Caller
 from aisexec.services.timers import Alarm
 from aisexec_ipc.kv import CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX, Error, RefusedError, Request
@@ -37,6 +38,7 @@ class Calls:
         self._fail = fail
         self._calls: OrderedDict[int, Call] = OrderedDict()
         self.unsent: OrderedDict[int, Call] = OrderedDict()
+        self.pipelines = Pipelines()
         self._serial = self._bytes = 0
         self._alarm: Alarm | None = None
 
@@ -48,6 +50,7 @@ class Calls:
         self._bytes += len(body)
         call = Call(self._serial, caller, request, function, body, self._context.now + CALL_TIMEOUT)
         self._calls[call.serial] = self.unsent[call.serial] = call
+        self.pipelines.on_call(caller.client)
         if self._alarm is None:
             self._alarm = self._context.call_later(CALL_TIMEOUT, self._expire)
 
@@ -61,6 +64,7 @@ class Calls:
             return False
         self.unsent.pop(call.serial, None)
         self._bytes -= len(call.body)
+        self.pipelines.on_ended(call.caller.client)
         return True
 
     def drop(self, is_dropped: Callable[[Call], bool]) -> None:

@@ -65,6 +65,7 @@ class Clients:
     def forget(self, client: int) -> None:
         """Drop everything of a client that has disconnected."""
         self.calls.drop(lambda call: call.caller.client == client)
+        self.calls.pipelines.forget(client)
         self.watches.forget(client)
         self._answers.forget(client)
 

@@ -9,7 +9,7 @@ store serves only while durable state may change, and has no rule of its own for
     replica, lease_timers           applies calls in order
     persistence, records            the journal
     transfer                        gives a new ring one store
-    clients, calls, watches, answers    this node's clients
+    clients, calls, pipelines, watches, answers    this node's clients
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import ClassVar, cast
 
-from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.base import AnomalyError, Client, Context, Message, Pipeline, Request, Service
 from aisexec.services.durable.engine import Durable
 from aisexec.services.kv import messages, records
 from aisexec.services.kv.calls import Call
@@ -79,6 +79,12 @@ class KeyValueSocket(Service):
 
     def messages(self) -> Mapping[int, Message]:
         return dict.fromkeys(Function, Message(lambda sender, data: None, 0))
+
+    def take_pipelines(self) -> Mapping[int, Pipeline]:
+        return self._clients.calls.pipelines.take_recent()
+
+    def on_connected(self, client: Client) -> None:
+        self._clients.calls.pipelines.add(client)
 
     def on_disconnected(self, client: Client) -> None:
         self._clients.forget(client.id)
@@ -253,9 +259,11 @@ class KeyValue(KeyValueSocket):
 
     def _hold(self, outcome: Outcome, call: Call | None, size: int) -> None:
         store, durable = self.replica.store, self._durable
-        header = Header(store.cluster, self.context.nodeid, store.revision, durable.view_number.ring_seq)
-        self._clients.hold(Uncommitted(durable.position, header, outcome, call, size))
-        self._clients.release(durable.stored)
+        position, term = durable.position, durable.view_number.ring_seq
+        header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
+        self._clients.hold(tuple.__new__(Uncommitted, (position, header, outcome, call, size)))
+        if position <= durable.stored:  # else `on_committed` follows
+            self._clients.release(position)
 
     # ------------------------------------------------------------- ring changes
 

@@ -1,18 +1,18 @@
-"""Tests that the token waits only for several busy clients that are starved of CPU."""
-
-from types import SimpleNamespace
+"""Tests that the token waits only for busy clients that have several calls under way and lack CPU time."""
 
 import pytest
 
+from aisexec.services.base import Client, Pipeline
+from aisexec.services.kv.pipelines import Pipelines
 from aisexec.turn.callers import PAUSE, PAUSES_OF_A_ROTATION_MAX, Callers
 from aisexec.turn.starvation import CHECK_INTERVAL
 
 
-def callers_starved(answered, share=0.5):
+def callers_starved(answered, share=0.5, depth=1):
     """Run one check for each list of pids in `answered`. Each waits for a CPU for `share` of the time."""
     now = 0.0
     callers = Callers(lambda pid: now * share)
-    programs = {pid: SimpleNamespace(pid=pid, is_answered=True) for some in answered for pid in some}
+    programs = {pid: Pipeline(pid, depth) for some in answered for pid in some}
     for some in answered:
         now += CHECK_INTERVAL
         found = callers.look({pid: programs[pid] for pid in some}, now)
@@ -45,6 +45,27 @@ def test_total_wait_in_a_rotation_is_limited(members):
 
 def test_wait_ends_when_the_clients_have_called():
     _, callers, programs = callers_starved([(1, 2, 3)] * 3)
-    programs[1].is_answered = programs[2].is_answered = False
+    programs[1].unanswered = programs[2].unanswered = 1
     assert callers.pause(0.0, 3) == PAUSE
     assert callers.pause(PAUSE, 3) == 0.0
+
+
+def test_one_client_with_many_calls_counts_as_several():
+    starved, callers, programs = callers_starved([(1,)] * 3, depth=5)
+    assert starved
+    programs[1].unanswered = 3
+    assert callers.pause(PAUSE, 3) == PAUSE
+    programs[1].unanswered = 4
+    assert callers.pause(PAUSE, 3) == 0.0
+
+
+def test_depth_of_a_pipeline_follows_its_recent_calls():
+    pipelines = Pipelines()
+    pipelines.add(Client(1, 77, 0, 0))
+    for step in (pipelines.on_call,) * 3 + (pipelines.on_ended,) * 3 + (pipelines.on_call,):
+        step(1)
+    assert pipelines.take_recent() == {1: Pipeline(77, depth=3, unanswered=1)}
+    assert pipelines.take_recent() == {}
+    pipelines.on_ended(1)
+    pipelines.on_call(1)
+    assert pipelines.take_recent() == {1: Pipeline(77, depth=1, unanswered=1)}
