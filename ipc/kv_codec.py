@@ -156,7 +156,8 @@ class Reader:
         tag = self._tag()
         _, *fields = self.fields(_RESULTS[tag])
         if tag == _FOUND:
-            return kv.Found(fields[0], fields[1], tuple([self.entry() for _ in range(fields[2])]))
+            entries = tuple([self.entry() for _ in range(fields[2])]) if fields[2] else ()
+            return _new(kv.Found, (fields[0], fields[1], entries))
         if tag == _BRANCH:
             return kv.Branch(fields[0], tuple([self.result() for _ in range(fields[1])]))
         if tag == _LEASE:
@@ -230,6 +231,7 @@ class Assembler:
         self._parts.append(bytes(event[PART.size : size]))
         if has_more:
             return None
-        reader, self._parts = Reader(b"".join(self._parts)), []
-        call, *header = reader.fields(_ANSWER)
-        return Answer(call, Header(*header), reader.result())
+        data, self._parts = b"".join(self._parts), []
+        call, *header = _ANSWER.unpack_from(data)
+        answer: Answer = _new(Answer, (call, _new(Header, header), Reader(data, _ANSWER.size).result()))
+        return answer

@@ -18,7 +18,10 @@ else:
     def _new(cls, *values, **named):
         fields = cls._fields
         if named or len(values) != len(fields):
-            return cls._fill(values, named)
+            missing = len(fields) - len(values)
+            if named or not 0 < missing <= len(cls._last_defaults):
+                return cls._fill(values, named)
+            values += cls._last_defaults[-missing:]
         return tuple.__new__(cls, values)
 
     class _Signature:
@@ -81,6 +84,7 @@ else:
             defaults = {field: body.pop(field) for field in fields if field in body}
             getters = {field: _tuplegetter(place, None) for place, field in enumerate(fields)}
             own = {"_fields": fields, "_field_defaults": defaults, "__match_args__": fields}
+            own["_last_defaults"] = tuple(defaults.values())  # mypy ensures that no other field follows them
             return type(name, (tuple,), {**_COMMON, **own, **getters, **body})
 
     class NamedTuple(metaclass=_Declaration):

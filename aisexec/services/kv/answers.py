@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from aisexec.services.base import Context
-from aisexec_ipc.kv import Answer
+from aisexec_ipc.kv import Answer, Found, Result
 from aisexec_ipc.kv_codec import answer_pieces, part_header
 
 PART_BYTES: Final = 128 * 1024
@@ -15,6 +15,11 @@ TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
+
+
+def _is_short(result: Result) -> bool:
+    """Return True for the usual result of a write, which has a few dozen bytes."""
+    return isinstance(result, Found) and not result.entries
 
 
 def _events(answer: Answer) -> Iterator[bytes]:
@@ -38,6 +43,10 @@ class Answers:
 
     def send(self, client: int, answer: Answer) -> None:
         """Send an answer behind the client's earlier ones."""
+        if not self._unsent and not self._is_paused and _is_short(answer.result):
+            body = b"".join(answer_pieces(answer))
+            self._context.event(client, part_header(len(body), has_more=False), body)
+            return
         unsent = self._unsent.setdefault(client, deque())
         if len(unsent) >= UNSENT_MAX:
             self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")

@@ -68,11 +68,11 @@ class Replica:
         except RefusedError as refusal:
             result = self._failure(refusal.error)
         is_skip = isinstance(request, kv.Advance) and not isinstance(result, Failure)
-        return self._finish(Outcome(result, self.store.commit(), is_skip), leases)
+        return self._finish(tuple.__new__(Outcome, (result, self.store.commit(), is_skip)), leases)
 
     def _finish(self, outcome: Outcome, leases: Sequence[int]) -> Outcome:
         store = self.store
-        store.stamp = Stamp(*self._durable.view_number, store.stamp.calls + 1)
+        store.stamp = tuple.__new__(Stamp, (*self._durable.view_number, store.stamp.calls + 1))
         self.persistence.write([event.entry.key for event in outcome.events], leases)
         self._durable.changed()
         return outcome

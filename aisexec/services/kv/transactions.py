@@ -41,6 +41,9 @@ class Transaction:
 
     def run(self, operation: Operation) -> Found | Branch:
         """Carry out a validated operation, or raise RefusedError. The caller commits the revision."""
+        if isinstance(operation, kv.Put):  # the most frequent call needs only its own check
+            self._check_puts([operation])
+            return self._put(operation)
         step = self._choose(operation)
         steps = list(_leaves(step))
         self._check_puts([one for one in steps if isinstance(one, kv.Put)])
@@ -109,17 +112,22 @@ class Transaction:
         if isinstance(step, Chosen):
             return Branch(step.succeeded, tuple(map(self._apply, step.steps)))
         if isinstance(step, kv.Put):
-            previous = store.entries.get(step.key)
-            kept = previous or _MISSING
-            value, lease = kept.value if step.keeps_value else step.value, kept.lease * step.keeps_lease
-            store.put(step.key, value, lease or step.lease)
-            total, entries = int(previous is not None), [previous] if previous and step.wants_previous else []
-        elif isinstance(step, kv.Delete):
+            return self._put(step)
+        if isinstance(step, kv.Delete):
             deleted = store.delete(step.key, step.end)
             total, entries = len(deleted), deleted if step.wants_previous else []
         else:
             total, entries = self._read(step) if self._has_client else (0, [])
         return Found(store.current_revision, total, tuple(entries))
+
+    def _put(self, put: kv.Put) -> Found:
+        store = self._store
+        previous = store.entries.get(put.key)
+        kept = previous or _MISSING
+        value, lease = kept.value if put.keeps_value else put.value, kept.lease * put.keeps_lease
+        store.put(put.key, value, lease or put.lease)
+        entries = (previous,) if previous and put.wants_previous else ()
+        return tuple.__new__(Found, (store.revision + 1, int(previous is not None), entries))
 
     def _read(self, read: kv.Range) -> tuple[int, list[Entry]]:
         store, limit = self._store, 1 if read.count_only else read.limit

@@ -74,3 +74,12 @@ def test_rejects_the_same_misuse(values: tuple[int, ...], named: dict[str, int])
             kind(1)._replace(three=3)
         with pytest.raises(AttributeError):
             kind(1).one = 2
+
+
+def test_defaults_fill_the_last_fields():
+    class Three(structure.NamedTuple):
+        one: int
+        two: int = 2
+        three: int = 3
+
+    assert [Three(7), Three(7, 8), Three(7, three=9)] == [(7, 2, 3), (7, 8, 3), (7, 2, 9)]

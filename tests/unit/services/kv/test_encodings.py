@@ -34,8 +34,8 @@ def connected():
     """Return a context, and the list to which it adds each client's complete answers."""
     context, received, assemblers = Mock(nodeid=1), [], {}
 
-    def event(client, data):
-        if answer := assemblers.setdefault(client, Assembler()).feed(data):
+    def event(client, *parts):
+        if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):
             received.append((client, answer))
 
     context.event = event
