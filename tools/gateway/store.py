@@ -65,8 +65,8 @@ class Store:
 
     def cancel(self, watch: int) -> None:
         """End a watch. Its callback is not called again."""
-        if watch in self._pending:
-            self._pending[watch] = self._pending[watch]._replace(callback=_ignore, is_watch=False)
+        if (pending := self._pending.pop(watch, None)) is not None:
+            self._pending_bytes -= pending.size  # the daemon never answers a watch that has not begun yet
         elif self._watches.pop(watch, None) is None:
             return
         self._enqueue(kv.Cancel(watch), _ignore)

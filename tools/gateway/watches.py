@@ -102,6 +102,9 @@ class WatchStream:
         if isinstance(answer.result, Failure):
             self._fail(OF_STORE[answer.result.error])
             return
+        self._finish_request(answer, fields)
+
+    def _finish_request(self, answer: Answer, fields: Fields) -> None:
         self._send(answer, fields)
         self._is_busy = False
         self._handle_requests()
@@ -118,7 +121,7 @@ class WatchStream:
     def _create(self, request: Any) -> None:
         key = request.key or b"\0"
         if reason := self._refusal(request, key):
-            self._reply({"watch_id": NO_WATCH, "created": True, "canceled": True, "cancel_reason": reason})
+            self._reply(_refused(reason))
             return
         watch_id = request.watch_id
         if not watch_id:
@@ -148,7 +151,10 @@ class WatchStream:
             if events:
                 self._send(answer, {"watch_id": watch_id, "events": events})
         elif not isinstance(result, Failure):
-            self._on_reply({"watch_id": watch_id, "created": True}, answer)
+            self._finish_request(answer, {"watch_id": watch_id, "created": True})
+        elif result.error is Error.TOO_MANY_REQUESTS:  # this comes only in place of the first answer
+            del self._watchers[watch_id]
+            self._finish_request(answer, _refused(TOO_MANY_REQUESTS.text))
         elif result.error is Error.COMPACTED:
             del self._watchers[watch_id]
             self._send(answer, {"watch_id": watch_id, "canceled": True, "compact_revision": result.compacted})
@@ -172,6 +178,10 @@ class WatchStream:
             has_begun = watcher.request.start_revision <= answer.header.revision + 1
             if has_begun and self._watchers.get(watch_id) is watcher:
                 self._send(answer, {"watch_id": watch_id})
+
+
+def _refused(reason: str) -> Fields:
+    return {"watch_id": NO_WATCH, "created": True, "canceled": True, "cancel_reason": reason}
 
 
 def _event_fields(event: kv.Event) -> Fields:

@@ -1,0 +1,57 @@
+"""The calls that watches make in the store. The tests play the daemon, and so decide when it answers."""
+
+from collections import deque
+from unittest.mock import Mock
+
+import pytest
+
+from aisexec_ipc import kv
+from aisexec_ipc.kv_codec import CALL, Reader
+from tools.gateway.messages import CLASSES
+from tools.gateway.store import Store
+from tools.gateway.watches import WatchStream
+
+CREATE = CLASSES["WatchRequest"](create_request={"key": b"a"})
+
+
+class Daemon:
+    def __init__(self):
+        self.store, self._calls = Store(), deque()
+        self.store._is_connected, self.store._unsent = True, self._calls
+
+    def take(self):
+        """Return the number and the request of the next call."""
+        message = self._calls.popleft()
+        return CALL.unpack_from(message)[2], Reader(message, CALL.size).request()
+
+    def answer(self, number, result):
+        self.store._on_answer(kv.Answer(number, kv.Header(1, 1, 5, 1), result))
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_watch_that_is_closed_before_it_has_begun_is_not_waited_for(is_answered):
+    """The daemon may drop it without an answer, which must not count as a hang."""
+    daemon, client = Daemon(), Mock()
+    stream = WatchStream(daemon.store, client)
+    stream.on_request(CREATE)
+    stream.close()
+    (watch, _), (cancel, request) = daemon.take(), daemon.take()
+    assert request == kv.Cancel(watch)
+    if is_answered:
+        daemon.answer(watch, kv.Done())
+    daemon.answer(cancel, kv.Done())
+    assert (daemon.store._pending, daemon.store._pending_bytes, daemon.store._watches) == ({}, 0, {})
+    client.send.assert_not_called()
+
+
+def test_watch_beyond_the_limit_of_the_node_does_not_end_its_stream():
+    daemon, client = Daemon(), Mock()
+    stream = WatchStream(daemon.store, client)
+    for _ in range(3):
+        stream.on_request(CREATE)
+    for result in (kv.Done(), kv.Failure(kv.Error.TOO_MANY_REQUESTS), kv.Done()):
+        daemon.answer(daemon.take()[0], result)
+    answers = [call.args[0] for call in client.send.call_args_list]
+    assert [one.get("cancel_reason") for one in answers] == [None, "etcdserver: too many requests", None]
+    assert all(one["created"] for one in answers)
+    assert len(daemon.store._watches) == 2
