@@ -5,6 +5,7 @@ import socket
 from contextlib import ExitStack, closing, suppress
 
 import pytest
+from h2.settings import SettingCodes
 
 from tests.gateway.clients import GrpcClient, JsonClient, encode, frame
 from tests.gateway.random_calls import b64
@@ -55,12 +56,16 @@ HTTP_CASES = {
     "UTF-8": (with_body(b"\xff"), b"malformed RangeRequest"),
     "deep JSON": (with_body(b"[" * 100_000), b"malformed RangeRequest"),
     "base64": (with_body(b'{"key":"*"}'), b"malformed RangeRequest"),
+    "wrapped base64": (with_body(rb'{"key":"YWJj\r\nYQ==\n"}'), b"200 OK"),
+    "enum": (with_body(b'{"key":"YQ==","sort_order":"descend"}'), b"expected NONE or ASCEND or DESCEND"),
+    "many requests": (with_body(b"{}" * 2001).replace(b"kv/range", b"watch"), b"too many requests"),
     "type": (with_body(b'{"key":"YQ==","limit":[]}'), b"malformed RangeRequest"),
     "number": (with_body(b'{"key":"YQ==","limit":1e30}'), b"malformed RangeRequest"),
     "sorting": (with_body(b'{"key":"YQ==","sort_target":9}'), b"invalid sort option"),
     "unknown field": (with_body(b'{"key":"YQ","new":1,"countOnly":true,"limit":null}'), b"200 OK"),
     "version 2": (b"GET /v2/keys HTTP/1.1\r\nHost: localhost\r\n\r\n", b'"code":12'),
     "health": (b"GET /health HTTP/1.0\r\nHost: localhost\r\n\r\n", b'{"health":"true"}'),
+    "health without Host": (b"GET /health HTTP/1.0\r\n\r\n", b'{"health":"true"}'),
     "version": (b"GET /version HTTP/1.0\r\nHost: localhost\r\n\r\n", b'"etcdserver":"3.'),
 }
 
@@ -184,6 +189,14 @@ def test_slow_clients_are_closed(node, tmp_path):
         silent, unfinished = (cleanup.enter_context(connect(url)) for _ in range(2))
         unfinished.sendall(POST)
         assert until_closed(silent) == until_closed(unfinished) == b""
+
+
+def test_grpc_call_whose_window_stays_closed_is_ended(node, tmp_path):
+    with gateway(node, tmp_path, SEND_TIMEOUT=0.1) as url, closing(GrpcClient(url)) as client:
+        client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
+        assert "too many unread answers" in client.call("kv/range", KEY)["message"]
+        client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1000})
+        assert "header" in client.call("kv/range", KEY)
 
 
 def test_manual_names_every_limit():

@@ -74,6 +74,8 @@ class GrpcCall:
         self._received = bytearray()
         self._requests = 0
         self.unsent = bytearray()
+        self.send_deadline = NEVER
+        """Set while the client's window keeps the call from sending."""
         self.has_sent_headers = False
         self.has_all_requests = False
         self.has_ended = False
@@ -160,7 +162,14 @@ class GrpcCall:
         data = bytes(self.unsent[:size])
         del self.unsent[:size]
         self._budget.used -= len(data)
+        self.send_deadline = NEVER
         return data
+
+    def abandon(self) -> None:
+        """Drop the answers that the client does not read, and fail the call. Trailers need no window."""
+        self.close()
+        self.status = BACKLOG
+        self._owner.schedule(self)
 
     def close(self) -> None:
         """Release all that the call holds."""
@@ -277,7 +286,9 @@ class GrpcConnection:
 
     def _on_tick(self, now: float) -> None:
         for call in self._calls.values():
-            if now > call.deadline:
+            if now > call.send_deadline:
+                call.abandon()
+            elif now > call.deadline:
                 call.end(DEADLINE_EXCEEDED)
 
     def _flush(self) -> None:
@@ -316,6 +327,7 @@ class GrpcConnection:
             size = min(len(call.unsent), h2.local_flow_control_window(stream), FRAME_BYTES)
             if size <= 0:
                 self._blocked[stream] = call
+                call.send_deadline = min(call.send_deadline, time.monotonic() + limits.SEND_TIMEOUT)
                 return 0
             h2.send_data(stream, call.take(size))
         if call.unsent:

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from aisexec_ipc import kv
 
-from .errors import OF_STORE, CallError, invalid
+from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError, invalid
+from .limits import JSON_REQUESTS_MAX
 from .messages import CLASSES, ENUMS, MESSAGES, Field, Fields
 
 NESTING_MAX: Final = 2 * kv.DEPTH_MAX + 2
@@ -26,7 +27,7 @@ dumps: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False).enc
 def _read_scalar(kind: str, value: Any) -> Any:
     given = type(value)
     if kind == "bytes" and given is str:
-        text = value.rstrip("=")
+        text = value.replace("\n", "").replace("\r", "").rstrip("=")  # base64(1) wraps its lines
         if "-" in text or "_" in text:
             text = text.translate(_URL_SAFE)
         return binascii.a2b_base64(text + "=" * (-len(text) % 4), strict_mode=True)
@@ -35,9 +36,9 @@ def _read_scalar(kind: str, value: Any) -> Any:
     if (kind, given) in (("bool", bool), ("string", str)):
         return value
     is_whole = given in (int, str) or (given is float and value.is_integer())
-    if is_whole and (kind in ENUMS or kind.endswith("int64")):
+    if is_whole and (kind.endswith("int64") or (kind in ENUMS and given is not str)):
         return int(value)
-    raise ValueError(f"expected {kind}")
+    raise ValueError(f"expected {' or '.join(ENUMS.get(kind, [kind]))}")
 
 
 def _camel_case(name: str) -> str:
@@ -78,11 +79,14 @@ def requests(message: str, body: bytes) -> Iterator[Any]:
     """Yield the requests of a body, in which JSON objects follow each other. Raises CallError."""
     try:
         text, at = body.decode().strip() or "{}", 0
-        while at < len(text):
+        for _ in range(JSON_REQUESTS_MAX):
             value, at = _DECODER.raw_decode(text, at)
             yield CLASSES[message](**_read(message, value, 0))
             if space := _SPACE.match(text, at):
                 at = space.end()
+            if at == len(text):
+                return
+        raise CallError(TOO_MANY_REQUESTS)
     except (ValueError, RecursionError) as error:
         raise invalid(f"malformed {message}: {str(error)[:200]}") from None
 

@@ -159,7 +159,8 @@ def _check_access(peer: Peer, head: Head) -> None:
     # A browser of an admitted user reaches loopback for any page, and may hold a certificate.
     if b"origin" in head.headers:
         raise CallError(FROM_BROWSER)
-    if not peer.has_tls and not is_loopback_host(head.headers.get(b"host", b"")):
+    # A browser always sends a Host. The health checks of load balancers often do not.
+    if not peer.has_tls and not is_loopback_host(head.headers.get(b"host", b"localhost")):
         raise CallError(FOREIGN_HOST)
 
 

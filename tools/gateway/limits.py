@@ -12,10 +12,12 @@ REQUEST_TIMEOUT: Final = 30.0
 IDLE_TIMEOUT: Final = 600.0
 """The seconds between two JSON requests of a connection."""
 SEND_TIMEOUT: Final = 30.0
-"""The seconds for which a client may leave its socket full."""
+"""The seconds for which a client may leave its socket or the window of a gRPC call full."""
 HEADER_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 """A JSON body or a gRPC message. The store's own limit is lower, but base64 needs the room."""
+JSON_REQUESTS_MAX: Final = 2000
+"""The requests in one JSON body. They are decoded at once, while other clients wait."""
 STREAMS_MAX: Final = 1000
 """The open gRPC calls of one connection."""
 RESETS_MAX: Final = 2 * STREAMS_MAX
