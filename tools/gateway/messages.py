@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf import descriptor_pb2, message_factory
 
 Fields: TypeAlias = dict[str, Any]
 
@@ -107,12 +107,8 @@ def _classes() -> dict[str, Any]:
                 added.type = getattr(added, f"TYPE_{'INT32' if field.kind in ENUMS else field.kind.upper()}")
             if field.is_in_oneof:
                 added.oneof_index = 0
-    pool: Any = descriptor_pool.DescriptorPool()
-    pool.AddSerializedFile(file.SerializeToString())
-    return {
-        name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{_PACKAGE}.{name}"))
-        for name in MESSAGES
-    }
+    classes = message_factory.GetMessages([file])  # GetMessageClass would need protobuf 4.22
+    return {name: classes[f"{_PACKAGE}.{name}"] for name in MESSAGES}
 
 
 CLASSES: Final = _classes()
