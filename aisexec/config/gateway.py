@@ -54,9 +54,17 @@ def _listener(url: str) -> Listener:
     return Listener(str(address), PORT if parts.port is None else parts.port, parts.scheme == "https")
 
 
+def _collide(one: Listener, other: Listener) -> bool:
+    """Return True if the kernel would not let the gateway listen on both."""
+    first, second = ipaddress.ip_address(one.address), ipaddress.ip_address(other.address)
+    overlap = first == second or first.is_unspecified or second.is_unspecified
+    return one.port == other.port != 0 and first.version == second.version and overlap
+
+
 def listeners(section: Values, text: str, where: Where, problems: Problems) -> tuple[Listener, ...]:
     """Return the listeners for a list of URLs, and report each URL that is malformed or unsafe."""
-    urls, found = text.replace(",", " ").split(), []
+    urls = text.replace(",", " ").split()
+    found: list[Listener] = []
     if len(urls) > LISTENERS_MAX:
         problems.error(where, f"the gateway has {len(urls)} URLs", f"write at most {LISTENERS_MAX}")
     missing = [f"kv.{key}" for key in TLS_KEYS if not section.value(key)]
@@ -73,6 +81,8 @@ def listeners(section: Values, text: str, where: Where, problems: Problems) -> t
         elif one.has_tls and missing:
             what = f"{url!r} needs {', '.join(missing)}"
             problems.error(where, what, "`aisctl gateway server-cert` creates the files")
+        elif any(_collide(one, other) for other in found):
+            problems.error(where, f"{url!r} uses port {one.port} a second time", "write another port")
         else:
             found.append(one)
     return tuple(found)

@@ -41,6 +41,8 @@ def errors_of(tmp_path, section):
         ("listen: http://node1:2379", "cannot listen"),
         ("listen: http://127.0.0.1:65536", "cannot listen"),
         ("listen: http://[::1", "cannot listen"),
+        ("listen: http://localhost http://127.0.0.1", "port 2379 a second time"),
+        (f"listen: http://127.0.0.1 https://0.0.0.0\n{TLS_FILES.format('/etc')}", "port 2379 a second time"),
     ],
 )
 def test_unsafe_or_malformed_url_is_an_error(tmp_path, section, error):
@@ -48,7 +50,7 @@ def test_unsafe_or_malformed_url_is_an_error(tmp_path, section, error):
 
 
 def test_loopback_and_tls_are_accepted(tmp_path):
-    urls = "http://localhost, http://[::1]:2 https://0.0.0.0:3"
+    urls = "http://localhost, http://[::1]:2 https://0.0.0.0:3 https://[::]:3"
     assert errors_of(tmp_path, f"listen: {urls}\n{TLS_FILES.format('/etc')}") == ""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import pwd
+import re
 import socket
 import ssl
 import struct
@@ -12,7 +13,8 @@ from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from aisexec.config.gateway import Gateway
+from aisexec.config.files import read_file
+from aisexec.config.gateway import TLS_KEYS, Gateway
 
 from .errors import Code, Status
 
@@ -80,6 +82,23 @@ def is_loopback_host(host: bytes) -> bool:
         return b"@" not in host and (name == "localhost" or ipaddress.ip_address(name).is_loopback)
     except ValueError:
         return False
+
+
+def tls_problem(settings: Gateway, error: OSError) -> str:
+    """Explain why `tls_context` has failed. OpenSSL's own message names neither the file nor the cause."""
+    paths = settings.certificate, settings.key, settings.client_ca
+    for key, path, kind in zip(TLS_KEYS, paths, ("certificate", "private key", "certificate"), strict=True):
+        try:
+            data = read_file(path)
+        except OSError as unreadable:
+            return f"kv.{key}: cannot read {path}: {unreadable.strerror}; the gateway's user must read it"
+        if re.search(rb"BEGIN ENCRYPTED|,ENCRYPTED", data):
+            return f"kv.{key}: {path} has a passphrase; remove it with `openssl pkey`"
+        if not re.search(rf"-----BEGIN [A-Z ]*{kind.upper()}-----\s*\n".encode(), data):
+            return f"kv.{key}: {path} has no {kind} in PEM format, as ASCII text with Unix line endings"
+    if getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
+        return f"{settings.key} is not the key of {settings.certificate}; copy both files again"
+    return f"one of {', '.join(paths)} is damaged or unsuitable: {error}"
 
 
 def tls_context(settings: Gateway) -> ssl.SSLContext:

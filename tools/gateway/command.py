@@ -11,6 +11,7 @@ free port. Without TLS, it admits root, its own user and the users of rights.sto
 from __future__ import annotations
 
 import argparse
+import errno
 import gc
 import os
 import resource
@@ -26,7 +27,7 @@ from aisexec.config.load import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
 
-from .access import tls_context
+from .access import tls_context, tls_problem
 from .limits import CONNECTIONS_MAX, HANDSHAKES_MAX
 from .log import PROGRAM, log
 from .store import Store
@@ -58,7 +59,8 @@ def _settings(option: str | None, urls: list[str]) -> Gateway:
         settings = read_gateway(None if is_optional else path, " ".join(urls), problems)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise StartError(f"cannot read {path}: {reason}; let this user read it, or use -c FILE") from None
+        advice = "let this user read it, or use -c FILE with a copy of the sections kv, rights and nodelist"
+        raise StartError(f"cannot read {path}: {reason}; {advice}") from None
     if problems.errors:
         raise StartError("\n".join(map(str, problems.errors)))
     if not settings.listeners:
@@ -74,8 +76,7 @@ def _serve(settings: Gateway) -> int:
     try:
         context = tls_context(settings) if any(one.has_tls for one in settings.listeners) else None
     except OSError as error:
-        files = f"{settings.certificate}, {settings.key} and {settings.client_ca}"
-        raise StartError(f"cannot use {files} for TLS: {error}; can this user read them?") from None
+        raise StartError(tls_problem(settings, error)) from None
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(FILES_NEEDED, hard)), hard))
     store = Store()
@@ -83,12 +84,13 @@ def _serve(settings: Gateway) -> int:
     jobs = [gevent.spawn(store.run), gevent.spawn(server.run)]
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, jobs[0].kill)
-    store.has_tried.wait()
+    gevent.wait([store.has_tried, jobs[0]], count=1)  # a signal may end the first attempt
     for listener in settings.listeners:
         try:
             print(f"{PROGRAM}: {server.listen(listener)}", flush=True)
         except OSError as error:
-            log(f"cannot listen on {listener.address} port {listener.port}: {error.strerror}")
+            advice = "; stop the other server, such as etcd" if error.errno == errno.EADDRINUSE else ""
+            log(f"cannot listen on {listener.address} port {listener.port}: {error.strerror}{advice}")
             return EXIT_FAILURE
     gc.freeze()
     return 0 if gevent.joinall(jobs, count=1)[0].successful() else EXIT_FAILURE
