@@ -84,7 +84,8 @@ def _serve(settings: Gateway) -> int:
     jobs = [gevent.spawn(store.run), gevent.spawn(server.run)]
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, jobs[0].kill)
-    gevent.wait([store.has_tried, jobs[0]], count=1)  # a signal may end the first attempt
+    jobs[0].link(lambda job: store.has_tried.set())  # a signal may end the first attempt
+    store.has_tried.wait()
     for listener in settings.listeners:
         try:
             print(f"{PROGRAM}: {server.listen(listener)}", flush=True)
