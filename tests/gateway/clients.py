@@ -6,7 +6,7 @@ import socket
 import struct
 from collections import defaultdict
 from contextlib import closing
-from urllib.parse import unquote
+from urllib.parse import unquote, urlsplit
 
 from google.protobuf import json_format
 from h2 import events
@@ -22,7 +22,7 @@ METHODS = {one.json_path: one for one in api.METHODS}
 
 class JsonClient:
     def __init__(self, url, context=None):
-        self._address, self._context = ("127.0.0.1", port_of(url)), context
+        self._address, self._context = (urlsplit(url).hostname, port_of(url)), context
         self._connection = self._connect()
 
     def _connect(self):
@@ -70,11 +70,12 @@ def encode(path, request):
 
 class GrpcClient:
     def __init__(self, url, context=None):
-        self.sock = socket.create_connection(("127.0.0.1", port_of(url)), TIMEOUT)
+        host = urlsplit(url).hostname
+        self.sock = socket.create_connection((host, port_of(url)), TIMEOUT)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if context is not None:
             context.set_alpn_protocols(["h2"])
-            self.sock = context.wrap_socket(self.sock, server_hostname="127.0.0.1")
+            self.sock = context.wrap_socket(self.sock, server_hostname=host)
         self.h2 = H2Connection(H2Configuration(header_encoding="ascii"))
         self.h2.initiate_connection()
         self._data = defaultdict(bytearray)

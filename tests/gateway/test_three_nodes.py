@@ -1,0 +1,121 @@
+"""Three real nodes, each with a TLS gateway, lose and regain quorum."""
+
+import sys
+from contextlib import ExitStack, closing
+from itertools import islice
+
+import pytest
+
+from tests.gateway.clients import GrpcClient, JsonClient
+from tests.gateway.random_calls import b64
+from tests.gateway.servers import TIMEOUT
+from tests.gateway.test_access import TLS_FILES, tls
+from tests.harness.config_file import Settings
+from tests.harness.inside import inside
+from tests.harness.wait import wait_until
+from tools.aisctl.main import main as aisctl
+
+KEY = {"key": b64(b"counter")}
+NO_LEADER = "etcdserver: no leader"
+TIMED_OUT = "etcdserver: request timed out"
+
+
+def url_of(node):
+    return f"https://{node.host.address}:2379"
+
+
+def write(client):
+    """Put the key until that is acknowledged, and return the key's version."""
+    put = {**KEY, "prev_kv": True}
+    answer = wait_until(
+        lambda: "header" in (one := client.call("kv/put", put)) and one, TIMEOUT, "a write to succeed"
+    )
+    return int(answer.get("prev_kv", {}).get("version", 0)) + 1
+
+
+def entries(answers):
+    """Yield the key's entry of each event."""
+    for answer in answers:
+        yield from (event["kv"] for event in answer["events"])
+
+
+class Gateways:
+    """A client runs on the node whose gateway it uses, so that a partition does not cut it off."""
+
+    def __init__(self, cluster, files, cleanup):
+        self._cluster, self._files, self._cleanup = cluster, files, cleanup
+
+    def connect(self, kind, nodeid):
+        node = self._cluster[nodeid]
+        with inside(node):
+            client = kind(url_of(node), tls(self._files, self._files / "client-app"))
+        return self._cleanup.enter_context(closing(client))
+
+    def watch(self, kind, nodeid, revision=0, **options):
+        request = {"create_request": {**KEY, "start_revision": revision}}
+        answers = self.connect(kind, nodeid).watch(request, **options)
+        self._cleanup.callback(answers.close)
+        with inside(self._cluster[nodeid]):
+            assert next(answers)["created"]
+        return answers
+
+
+@pytest.fixture
+def cluster(new_cluster, tmp_path):
+    section = f"kv {{\nlisten: https://0.0.0.0:2379\n{TLS_FILES.format(tmp_path)}}}\n"
+    return new_cluster("aaa", Settings(extra=section))
+
+
+@pytest.fixture
+def gateways(cluster, tmp_path, monkeypatch):
+    monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(cluster[1].configuration))
+    for words in (["server-cert"], ["client-cert", "app"]):
+        assert aisctl(["gateway", *words, "--dir", str(tmp_path)]) == 0
+    cluster.start()
+    path = tmp_path / "gateways.log"
+    with path.open("a") as log, ExitStack() as cleanup:
+        for node in cluster.nodes.values():
+            process = node.popen([sys.executable, "-m", "tools.gateway"], stderr=log)
+            assert process.stdout.readline(), path.read_text()
+        yield Gateways(cluster, tmp_path, cleanup)
+    assert "Traceback" not in path.read_text(), path.read_text()
+
+
+@pytest.mark.more
+@pytest.mark.timeout(300)
+def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
+    expected = {f"node{nodeid}": [url_of(node)] for nodeid, node in cluster.nodes.items()}
+    for nodeid in cluster.nodes:
+        for kind in (JsonClient, GrpcClient):
+            client = gateways.connect(kind, nodeid)
+            first = write(client) + 1
+            members = client.call("cluster/member/list", {})["members"]
+            assert {one["name"]: one["clientURLs"] for one in members} == expected
+
+    writer, minority = gateways.connect(JsonClient, 2), gateways.connect(JsonClient, 1)
+    watches = [
+        (JsonClient, gateways.watch(JsonClient, 1), TIMED_OUT),
+        (GrpcClient, gateways.watch(GrpcClient, 1), TIMED_OUT),
+        (GrpcClient, gateways.watch(GrpcClient, 1, headers=[("hasleader", "true")]), NO_LEADER),
+    ]
+    write(writer)
+    seen = [list(entries([next(answers)])) for _, answers, _ in watches]
+
+    cluster.partition([1], [2, 3])
+    for _ in range(5):
+        last = write(writer)
+    wait_until(lambda: minority.call("kv/range", KEY).get("message") == NO_LEADER, TIMEOUT, "no leader")
+    assert minority.call("kv/put", KEY) == {"code": 14, "message": NO_LEADER, "http": 503}
+    assert minority.request("GET", "/health")[0] == 503
+
+    for (kind, answers, message), before in zip(watches, seen, strict=True):
+        *rest, error = answers
+        assert (error["code"], error["message"]) == (14, message)
+        before += entries(rest)
+        resumed = entries(gateways.watch(kind, 3, int(before[-1]["mod_revision"]) + 1))
+        last = write(writer)
+        after = islice(resumed, last - int(before[-1]["version"]))
+        assert [int(one["version"]) for one in (*before, *after)] == list(range(first, last + 1))
+
+    cluster.heal()
+    assert write(minority) > last
