@@ -130,6 +130,7 @@ class Driver:
 
         Raise NetError, or OSError with a message that says which IPC name is in use.
         """
+        self.runner.load()
         self._transport.start(self.runner.network_ready)
         if self._stopping:  # shut down while waiting for a port or an address
             self._transport.close()
@@ -149,6 +150,7 @@ class Driver:
         wakes.start(self._timing.wakes)
         sleeps.start(self._timing.sleeps)
         self._stopwatches += wakes, sleeps
+        self._timing.wakes()  # reading the journal and waiting for an address were no gap of the loop
 
     def shut_down(self, reason: str, exit_code: int = 0, *, leave: bool = True) -> None:
         """Log `reason`, leave the ring unless `leave` is False, close the clients and set `finished`."""

@@ -163,7 +163,7 @@ class Executive(NodeState):
         self.ready = False
         """True once the node serves clients."""
         self._arrival = Arrival(nodeid, options, settings.token)
-        self._has_quorum = False
+        self._is_loaded = self._has_quorum = False
         self._critical = False
 
     @property
@@ -178,8 +178,16 @@ class Executive(NodeState):
 
     # ------------------------------------------------------------- inputs from the driver
 
+    def load(self, now: float) -> None:
+        """Read the stored state, once. The driver does this first, so that no timeout counts it."""
+        if not self._is_loaded:
+            self._is_loaded, self.now = True, now
+            for service in self.services.values():
+                service.restore()
+
     def start(self, now: float) -> None:
         """Start the services and Totem, once the network is up."""
+        self.load(now)
         self.now = self.core.now = now
         for service in self.services.values():
             service.start()
@@ -294,7 +302,7 @@ class Executive(NodeState):
         """Emit a client event, or hold it back until synchronisation completes.
 
         A client thus learns of a new membership only when every service answers from the new state, and no
-        service needs to know how far the others are. The exception is a loss of quorum: see `decide_quorum`.
+        service needs to know how far the others are. For exceptions, see `decide_quorum` and `holds_events`.
         """
         if self.held is None or self._is_exempt(event):
             self.emit(event)
@@ -306,11 +314,12 @@ class Executive(NodeState):
             self.held = []
 
     def _is_exempt(self, event: EventEffect) -> bool:
-        if not self._exempt_sockets or not isinstance(event, Event | Events):
+        if not isinstance(event, Event | Events):
             return False
         # All receivers of an event are clients of the same service.
         known = map(self.clients.get, (event.client,) if isinstance(event, Event) else event.clients)
-        return any(one is not None and one[1].socket in self._exempt_sockets for one in known)
+        service = next((one[1] for one in known if one is not None), None)
+        return service is not None and (service.socket in self._exempt_sockets or not service.holds_events)
 
     def _exempt(self, sockets: frozenset[str]) -> None:
         """Stop holding the events for the clients of these sockets. Those already held go first, in order."""

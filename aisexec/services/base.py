@@ -284,6 +284,11 @@ class Service:
     subsystem: ClassVar[str]
     socket: ClassVar[str | None] = None
     syncs: ClassVar[bool] = False
+    holds_events: ClassVar[bool] = True
+    """False if the service's events are due within a fixed time, and say nothing about the membership.
+
+    They are then not held back during synchronisation, which a quorum device can prolong.
+    """
 
     def __init__(self, context: Context) -> None:
         self.context = context
@@ -316,6 +321,9 @@ class Service:
     def take_pipelines(self) -> Mapping[int, Pipeline]:
         """Return the clients that have made calls since the last time, if events answer these calls."""
         return {}
+
+    def restore(self) -> None:
+        """Read stored state. This may take seconds, and precedes `start` of all services."""
 
     def start(self) -> None:
         """Handle startup. A message that is multicast here precedes all others of this node."""

@@ -122,6 +122,10 @@ class Runner:
 
     # Start and shutdown.
 
+    def load(self) -> None:
+        """Read the stored state. A large journal takes seconds, so this precedes all sockets and timers."""
+        self.executive.load(self._now())
+
     def start(self) -> None:
         """Start the executive, which begins to look for other nodes."""
         self.executive.start(self._now())

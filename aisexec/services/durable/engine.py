@@ -159,13 +159,15 @@ class Durable(Service):
 
     # ------------------------------------------------------------- local events
 
+    def restore(self) -> None:
+        self._writable_until = self.context.now
+        self._writer.load()
+
     def start(self) -> None:
-        """Publish the status keys and load the journal."""
+        """Publish the status keys."""
         self._publish(AWAITED_KEY, "")
         self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
-        self._writable_until = self.context.now
-        self._writer.load()
 
     def _publish(self, key: str, value: str) -> None:
         if self.context.map.get(key) != text(value):
