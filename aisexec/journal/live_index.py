@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
 
 from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Kind, Record
@@ -15,8 +16,8 @@ class LiveIndex:
     def __init__(self) -> None:
         self._sizes: dict[bytes, int] = {}
         self._segment_of: dict[bytes, int] = {}
-        self._keys: dict[int, dict[bytes, None]] = {}
-        """The keys of each segment. The inner dictionaries serve as ordered sets."""
+        self._keys: defaultdict[int, OrderedDict[bytes, None]] = defaultdict(OrderedDict)
+        """The keys of each segment. A plain dictionary would search for its first key after each removal."""
         self.bytes = 0
         """Space that all live keys and values need in a segment."""
 
@@ -65,12 +66,14 @@ class LiveIndex:
             if place is not None:
                 self._leave(place, key)
             self._segment_of[key] = segment
-            self._keys.setdefault(segment, {})[key] = None
+            self._keys[segment][key] = None
 
     def forget_segments(self) -> None:
         """Mark every key as being in no segment, so that all values are copied again."""
         self._segment_of = dict.fromkeys(self._sizes, NO_SEGMENT)
-        self._keys = {NO_SEGMENT: dict.fromkeys(self._sizes)} if self._sizes else {}
+        self._keys.clear()
+        if self._sizes:
+            self._keys[NO_SEGMENT] = OrderedDict.fromkeys(self._sizes)
 
     def _leave(self, segment: int, key: bytes) -> None:
         keys = self._keys[segment]
