@@ -23,7 +23,7 @@ ITEMS_MAX: Final = 4096
 """All comparisons and operations of one request together."""
 KEYS_MAX: Final = 250_000
 KEYS_PER_CALL_MAX: Final = 2 * KEYS_MAX
-"""The keys in all ranges of one transaction together."""
+"""The keys in all ranges of one call. A read at an old revision also counts the changes since then."""
 DELETIONS_MAX: Final = 10_000
 """The keys that one call deletes, and so also the keys of one lease. More would hold up the token."""
 STORE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -40,10 +40,7 @@ CALLS_MAX: Final = 10_000
 CALL_BYTES_MAX: Final = 64 * 1024 * 1024
 """The size of those calls."""
 CALL_TIMEOUT: Final = 7.0
-"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit.
-
-The daemon holds all answers back while it synchronises with a new ring, so clients need their own timeout.
-"""
+"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit."""
 REVISION_JUMP: Final = 1_000_000_000
 """How far `aisctl state go-on` and a restore raise the revision, so that no number is used twice."""
 

@@ -50,12 +50,11 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.TOO_MANY_OPERATIONS: (
         InvalidParamError,
         f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels, and a"
-        f" call may delete {kv.DELETIONS_MAX} keys: make smaller calls",
+        f" call may delete {kv.DELETIONS_MAX} keys and read {kv.KEYS_PER_CALL_MAX}: make smaller calls",
     ),
     Error.TOO_LARGE: (
         TooBigError,
-        f"a request may have {kv.REQUEST_BYTES_MAX} bytes, a key {kv.KEY_BYTES_MAX} bytes, and the ranges of"
-        f" a transaction {kv.KEYS_PER_CALL_MAX} keys",
+        f"a request may have {kv.REQUEST_BYTES_MAX} bytes, and a key {kv.KEY_BYTES_MAX} bytes",
     ),
     Error.LEASE_NOT_FOUND: (LeaseLostError, LeaseLostError.advice),
     Error.LEASE_EXISTS: (ExistError, "a lease with this id exists"),

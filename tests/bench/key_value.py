@@ -24,9 +24,12 @@ from tests.bench.durable import CLIENTS, ETCD, NICE, NODES, PORT, STORE, TIMEOUT
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
+from tests.harness.wait import wait_until
 
 SECONDS = 3.0
 KEYS, WATCHES = 100_000, 1000
+LEASE = 40
+"""Seconds, which suffice to write all keys."""
 SETTINGS = Settings(totem={"token": 1000, "token_coefficient": 0})
 
 
@@ -69,17 +72,27 @@ class Caller:
             self._connection = client.connect(kv.SERVICE_NAME)
         self._assembler, self._number, self.events = Assembler(), 0, 0
 
-    def __call__(self, request):
-        self._number += 1
-        self._connection.send(pack_call(self._number, request))
-        while True:
+    def __call__(self, *requests):
+        """Send all requests at once, and return the last result."""
+        for request in requests:
+            self._number += 1
+            self._connection.send(pack_call(self._number, request))
+        results = []
+        while len(results) < len(requests):
             assert self._connection.wait_event(TIMEOUT)
             answer = self._assembler.feed(self._connection.take_event())
             if answer is not None and isinstance(answer.result, kv.Changes):
                 self.events += len(answer.result.events)
             elif answer is not None:
                 assert not isinstance(answer.result, kv.Failure), answer
-                return answer.result
+                results.append(answer.result)
+        return results[-1]
+
+
+def longest_hold(node):
+    """Return the most seconds for which a node has kept the token, or has not polled its sockets."""
+    lines = node.run(["corosync-cmapctl", "-m", "stats"]).splitlines()
+    return max(int(line.split()[-1]) for line in lines if "_us_longest." in line) / 1e6
 
 
 def resident_megabytes(node):
@@ -88,34 +101,54 @@ def resident_megabytes(node):
 
 
 def load(directory):
-    """Write all keys three times under the watches, read them, restart a node, and delete some."""
+    """Write all keys three times under the watches, then make bursts of long calls and restart a node."""
     with Cluster("a" * NODES, directory, SETTINGS) as cluster:
         ring = cluster.start()
         call = Caller(cluster[1])
-        for number in range(WATCHES):
-            call(kv.Watch(b"%04d/" % number, b"%04d0" % number))
-        for _ in range(3):
-            for number in range(WATCHES):
-                keys = (b"%04d/%d" % (number, one) for one in range(KEYS // WATCHES))
-                call(kv.Txn((), tuple(kv.Put(key, bytes(durable.SIZE)) for key in keys)))
-            print(f"{KEYS} keys written: {resident_megabytes(cluster[1])} MB")
+        ranges = [(b"%04d/" % number, b"%04d0" % number) for number in range(WATCHES)]
+        call(*(kv.Watch(*one) for one in ranges))
 
-        def timed(what, request):
+        def write(first, lease=0):
+            keys = (b"%b%d" % (first, one) for one in range(KEYS // WATCHES))
+            call(kv.Txn((), tuple(kv.Put(key, bytes(durable.SIZE), lease) for key in keys)))
+
+        def report(what, began):
+            hold = max(map(longest_hold, cluster.nodes.values()))
+            memory = resident_megabytes(cluster[1])
+            print(f"{what}: {time.monotonic() - began:.2f} s; {memory} MB; longest hold so far {hold:.2f} s")
+            assert cluster.wait_formed() == ring
+
+        def timed(what, *requests):
             began = time.monotonic()
-            result = call(request)
-            print(f"{what}: {time.monotonic() - began:.2f} s")
+            result = call(*requests)
+            report(what, began)
             return result
 
-        assert timed("read of all keys", kv.Range(b"0", kv.TO_THE_END)).total == KEYS
-        assert cluster.wait_formed() == ring
+        for _ in range(3):
+            began = time.monotonic()
+            for first, _ in ranges:
+                write(first)
+            report(f"{KEYS} keys written", began)
+        found = timed("read of all keys", kv.Range(b"0", kv.TO_THE_END))
+        assert found.total == KEYS
+        timed("8 listings at once", *[kv.Range(b"0", kv.TO_THE_END, keys_only=True)] * 8)
+        timed("1000 watches catch up", *(kv.Watch(b"-%d" % n, b"", found.revision - 50) for n in range(1000)))
         cluster[3].stop()
         call(kv.Put(b"x"))
+        began = time.monotonic()
         cluster[3].start()
         ring = cluster.wait_formed()
-        timed("first call after a node has joined", kv.Status())
+        report("start of a node", began)
+        timed("first call after that", kv.Status())
         assert timed("largest deletion", kv.Delete(b"00", b"01")).total == kv.DELETIONS_MAX
         assert call.events == 3 * KEYS + kv.DELETIONS_MAX
-        assert cluster.wait_formed() == ring
+        call(*(kv.Grant(LEASE, lease) for lease in range(1, WATCHES + 1)))
+        for lease, (first, _) in enumerate(ranges, 1):
+            write(first, lease)
+        call(*map(kv.Renew, range(1, WATCHES + 1)))
+        began = time.monotonic() + LEASE
+        wait_until(lambda: not call(kv.ListLeases()).leases, 2 * LEASE, "the leases end", 0.1)
+        report("all keys expire together", began)
         late = [line for node in cluster.nodes.values() for line in node.log.text(0).splitlines()]
         print(*(line for line in late if re.search("not scheduled|has not been received", line)), sep="\n")
 

@@ -110,7 +110,7 @@ def test_journals_are_compacted_while_a_node_catches_up(monkeypatch):
     simulation, sent, segments = simulate(plan), [], []
     nodes = simulation.network.nodes.values()
     simulation.network.later(7.5, lambda: segments.extend(min(one.disk.read().segments) for one in nodes))
-    senders = (one.executive.services[KeyValue.id]._sender for one in nodes)
+    senders = (one.executive.services[KeyValue.id]._source for one in nodes)
     simulation.network.later(11, lambda: sent.extend(senders))
     shown = reads(checked(simulation), 11)
     assert min(segments) > 1, "no journal has dropped a segment"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from aisexec.services.base import Context
-from aisexec_ipc.kv import Answer, Found, Result
+from aisexec_ipc.kv import Answer, Branch, Changes, Found, Lease, Leases, Result
 from aisexec_ipc.kv_codec import answer_pieces, part_header
 
 PART_BYTES: Final = 128 * 1024
@@ -15,6 +15,16 @@ TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
+
+
+def keys_in(result: Result) -> int:
+    """Return the number of keys, events or leases that a result keeps in memory."""
+    match result:
+        case Found(entries=items) | Changes(events=items) | Lease(keys=items) | Leases(leases=items):
+            return len(items)
+        case Branch(results=results):
+            return sum(map(keys_in, results))
+    return 0
 
 
 def _is_short(result: Result) -> bool:
@@ -37,7 +47,9 @@ class Answers:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._unsent: dict[int, deque[Iterator[bytes]]] = {}
+        self._unsent: dict[int, deque[tuple[Iterator[bytes], int]]] = {}
+        self.keys = 0
+        """The keys and events in all unsent answers."""
         self._bytes_left = TURN_BYTES
         self._is_paused = False
 
@@ -51,20 +63,22 @@ class Answers:
         if len(unsent) >= UNSENT_MAX:
             self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
             return
-        unsent.append(_events(answer))
+        keys = keys_in(answer.result)
+        unsent.append((_events(answer), keys))
+        self.keys += keys
         self._flush()
 
     def forget(self, client: int) -> None:
         """Drop the answers of a client that has disconnected."""
-        self._unsent.pop(client, None)
+        self.keys -= sum(keys for _, keys in self._unsent.pop(client, ()))
 
     def _flush(self) -> None:
         while self._unsent and not self._is_paused:
             client = next(iter(self._unsent))
             unsent = self._unsent.pop(client)
-            event = next(unsent[0], None)
+            event = next(unsent[0][0], None)
             if event is None:
-                unsent.popleft()
+                self.keys -= unsent.popleft()[1]
             else:
                 self._context.event(client, event)
                 self._bytes_left -= len(event)

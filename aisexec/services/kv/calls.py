@@ -81,15 +81,20 @@ class Calls:
         for call in list(self._calls.values()):
             call.is_applied = False
             if call.is_sent and call.function is Function.WRITE:
-                self._end(call, Error.TIMEOUT)
+                self.end(call, Error.TIMEOUT)
 
     def on_quorum_lost(self) -> None:
-        """End all calls. A write that has been sent may take effect in the other partition."""
+        """End all calls."""
         for call in list(self._calls.values()):
-            may_take_effect = call.is_sent and call.function is Function.WRITE
-            self._end(call, Error.TIMEOUT if may_take_effect else Error.NO_QUORUM)
+            self.give_up(call)
 
-    def _end(self, call: Call, error: Error) -> None:
+    def give_up(self, call: Call) -> None:
+        """End a call for lack of quorum. A write that has been sent may take effect in another partition."""
+        may_take_effect = call.is_sent and call.function is Function.WRITE
+        self.end(call, Error.TIMEOUT if may_take_effect else Error.NO_QUORUM)
+
+    def end(self, call: Call, error: Error) -> None:
+        """Answer a call with an error."""
         self.remove(call)
         self._fail(call.caller, error)
 
@@ -100,4 +105,4 @@ class Calls:
             if call.deadline > self._context.now:
                 self._alarm = self._context.call_later(call.deadline - self._context.now, self._expire)
                 return
-            self._end(call, Error.TIMEOUT)
+            self.end(call, Error.TIMEOUT)

@@ -6,7 +6,7 @@ from collections import deque
 from typing import Final, NamedTuple
 
 from aisexec.services.base import Context
-from aisexec.services.kv.answers import Answers
+from aisexec.services.kv.answers import Answers, keys_in
 from aisexec.services.kv.calls import Call, Calls
 from aisexec.services.kv.replica import Outcome
 from aisexec.services.kv.watches import Caller, Watches
@@ -16,7 +16,11 @@ from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
 
 UNCOMMITTED_BYTES_MAX: Final = 16 * 1024 * 1024
 """While calls of this size wait for the disks, no node sends another."""
-CALL_OVERHEAD: Final = 1024
+CALL_OVERHEAD: Final = 8192
+EVENT_OVERHEAD: Final = 256
+"""These count for each call and each changed key, and so limit the work of one commit after a slow disk."""
+HELD_KEYS_MAX: Final = 1_000_000
+"""The keys in the answers that wait for a commit or for their encoding."""
 
 
 class Uncommitted(NamedTuple):
@@ -27,6 +31,11 @@ class Uncommitted(NamedTuple):
     outcome: Outcome
     call: Call | None
     size: int
+
+    @property
+    def weight(self) -> int:
+        """What it counts towards UNCOMMITTED_BYTES_MAX."""
+        return self.size + CALL_OVERHEAD + EVENT_OVERHEAD * len(self.outcome.events)
 
 
 class Clients:
@@ -40,13 +49,18 @@ class Clients:
         self._header = Header(0, context.nodeid, 0, 0)
         """The newest state that is known to be committed."""
         self._uncommitted: deque[Uncommitted] = deque()
-        self._uncommitted_bytes = 0
+        self._uncommitted_bytes = self._uncommitted_keys = 0
         self._pause: Alarm | None = None
 
     @property
     def is_backlogged(self) -> bool:
         """True if the disks have to catch up before more is sent."""
         return self._uncommitted_bytes >= UNCOMMITTED_BYTES_MAX
+
+    @property
+    def holds_too_many_keys(self) -> bool:
+        """True if clients ask for long answers faster than these can be sent."""
+        return self._uncommitted_keys + self._answers.keys >= HELD_KEYS_MAX
 
     def _answer(self, caller: Caller, result: Result) -> None:
         self._answers.send(caller.client, tuple.__new__(Answer, (caller.number, self._header, result)))
@@ -73,14 +87,18 @@ class Clients:
         """Queue an applied call behind the earlier ones."""
         if one.call is not None:
             one.call.is_applied = True
+            self._uncommitted_keys += keys_in(one.outcome.result)
         self._uncommitted.append(one)
-        self._uncommitted_bytes += one.size + CALL_OVERHEAD
+        self._uncommitted_bytes += one.weight
 
     def release(self, stored: int) -> None:
         """Tell clients of the calls up to the committed position."""
         while self._uncommitted and self._uncommitted[0].position <= stored:
-            _, self._header, outcome, call, size = self._uncommitted.popleft()
-            self._uncommitted_bytes -= size + CALL_OVERHEAD
+            one = self._uncommitted.popleft()
+            _, self._header, outcome, call, _ = one
+            self._uncommitted_bytes -= one.weight
+            if call is not None:
+                self._uncommitted_keys -= keys_in(outcome.result)
             revision = self._header.revision
             if call is not None and isinstance(call.request, kv.Watch):
                 if self.calls.remove(call):
@@ -115,7 +133,7 @@ class Clients:
             self._pause = None
         if is_replaced:
             self._uncommitted.clear()
-            self._uncommitted_bytes = 0
+            self._uncommitted_bytes = self._uncommitted_keys = 0
             self.calls.on_store_replaced()
             self.end_watches(Error.NO_QUORUM)
         self._uncommitted = deque(one._replace(position=position) for one in self._uncommitted)

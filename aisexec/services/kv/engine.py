@@ -7,6 +7,7 @@ store serves only while durable state may change, and has no rule of its own for
     store, history, transactions    the data, and the operations on it
     validation                      what a request may be
     replica, lease_timers           applies calls in order
+    sender, work                    multicasts calls, within a budget
     persistence, records            the journal
     transfer                        gives a new ring one store
     clients, calls, pipelines, watches, answers    this node's clients
@@ -27,6 +28,7 @@ from aisexec.services.kv.calls import Call
 from aisexec.services.kv.clients import Clients, Uncommitted
 from aisexec.services.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Function
 from aisexec.services.kv.replica import Outcome, Replica
+from aisexec.services.kv.sender import Sender
 from aisexec.services.kv.store import Stamp
 from aisexec.services.kv.transfer import Have, Receiver, choose_sender, parts_of
 from aisexec.services.kv.validation import validate
@@ -61,6 +63,7 @@ class KeyValueSocket(Service):
     name: ClassVar[str] = "aisexec key-value store"
     subsystem: ClassVar[str] = "KV"
     socket: ClassVar[str | None] = kv.SERVICE_NAME
+    holds_events: ClassVar[bool] = False
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -122,15 +125,17 @@ class KeyValue(KeyValueSocket):
         self._phase = Phase.WAITING
         self._ring_seq = 0
         self._outbox = self._new_outbox()
+        self._sender = Sender(context, self._clients, self._ring_seq)
         self._parts = PartSender(context)
         self._sources = frozenset[int]()
         self._haves: dict[int, Have] = {}
-        self._sender = 0
+        self._source = 0
+        """The node that sends its store in a transfer."""
         self._receiver: Receiver | None = None
         durable.join(self)
 
     def _new_outbox(self) -> Outbox:
-        return Outbox(self.context, kv.LEASES_MAX, kv.CALL_BYTES_MAX)
+        return Outbox(self.context, 1, HEAD.size + HAVE.size)  # it only ever holds HAVE
 
     @property
     def _nodes(self) -> frozenset[int]:
@@ -179,30 +184,27 @@ class KeyValue(KeyValueSocket):
         return self._is_serving and self._durable.accepts_changes and not self._clients.is_backlogged
 
     def _send_calls(self) -> None:
-        unsent = self._clients.calls.unsent
-        while unsent and self._may_send:
-            call = next(iter(unsent.values()))
-            body = SERIAL.pack(call.serial) + (b"" if call.function is Function.READ else call.body)
-            parts = messages.pack(call.function, self._ring_seq, body)
-            if not self.context.multicast(parts, safe=call.function is not Function.WRITE):
-                self.context.want_token()
-                return
-            call.is_sent = True
-            del unsent[call.serial]
+        if self._sender.has_calls and self._may_send:
+            self._sender.send_calls(self.replica.store)
 
     def _on_lease_due(self, lease: int, renewal: int) -> None:
         if self.context.nodeid == self.replica.coordinator:
-            self._outbox.submit(messages.pack(Function.EXPIRE, self._ring_seq, EXPIRE.pack(lease, renewal)))
+            self._sender.add_expiry(lease, renewal)
+            self._sender.send_expiries(self.replica.store)
+
+    @property
+    def _has_unsent(self) -> bool:
+        return self._sender.has_expiries or (self._sender.has_calls and self._may_send)
 
     @property
     def wants_token(self) -> bool:
-        has_calls = bool(self._clients.calls.unsent) and self._may_send
-        return has_calls or self._outbox.waits_for_room or self._parts.waits_for_room
+        return self._has_unsent or self._outbox.waits_for_room or self._parts.waits_for_room
 
     def on_token_passed(self) -> None:
         if self.wants_token:
             self._outbox.flush()
             self._parts.send_next()
+            self._sender.send_expiries(self.replica.store)
             self._send_calls()
 
     # ------------------------------------------------------------- receiving
@@ -221,19 +223,27 @@ class KeyValue(KeyValueSocket):
                 self._on_have(sender, Have(Stamp(*stamp), compacted))
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
-            elif function is Function.EXPIRE:
-                self._on_expire(*reader.fields(EXPIRE))
             else:
-                self._on_call(function, sender, reader)
+                self._on_work(function, sender, reader)
         except (RefusedError, ValueError, struct.error) as error:
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
+
+    def _on_work(self, function: Function, sender: int, reader: Reader) -> None:
+        if function is Function.EXPIRE:
+            self._on_expire(*reader.fields(EXPIRE))
+        else:
+            self._on_call(function, sender, reader)
+        if sender == self.context.nodeid:
+            self._sender.on_delivered(function)
+            if self._has_unsent:
+                self.context.want_token()
 
     def _on_call(self, function: Function, sender: int, reader: Reader) -> None:
         (serial,) = reader.fields(SERIAL)
         call = self._clients.calls.get(serial) if sender == self.context.nodeid else None
         if not self._is_serving:  # no member applies it
             if call is not None:
-                self._clients.calls.unsent[serial] = call
+                self._clients.calls.give_up(call)  # sent again, it would fall behind later calls
             return
         self._prepare()
         if function is Function.READ:
@@ -271,6 +281,7 @@ class KeyValue(KeyValueSocket):
         """Stop applying calls: from the transitional configuration on, members may deliver different ones."""
         self._phase, self._ring_seq = Phase.WAITING, change.ring_id.seq
         self._outbox, self._haves, self._receiver = self._new_outbox(), {}, None
+        self._sender = Sender(self.context, self._clients, self._ring_seq)
         self._parts.stop()
         self.replica.timers.stop()
         self._clients.on_paused()
@@ -292,15 +303,15 @@ class KeyValue(KeyValueSocket):
         if len(set(haves.values())) == 1:
             self._on_equal(is_replaced=False)
             return
-        self._phase, self._sender = Phase.TRANSFERRING, choose_sender(haves, self._sources)
-        if haves[self.context.nodeid] != haves[self._sender]:
+        self._phase, self._source = Phase.TRANSFERRING, choose_sender(haves, self._sources)
+        if haves[self.context.nodeid] != haves[self._source]:
             self._receiver = Receiver()
-        elif self.context.nodeid == self._sender:
+        elif self.context.nodeid == self._source:
             parts = parts_of(self.replica.store)
             self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
 
     def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
-        if self._phase is not Phase.TRANSFERRING or sender != self._sender:
+        if self._phase is not Phase.TRANSFERRING or sender != self._source:
             return
         receiver, before = self._receiver, self.replica.store.stamp
         if receiver is not None:

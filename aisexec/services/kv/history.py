@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -41,6 +42,10 @@ class History:
         events, self.compacted = self.events, revision
         while events and events[0].entry.mod_revision < revision:
             self._bytes -= size_of(events.popleft())
+
+    def count_since(self, revision: int) -> int:
+        """Return the number of events from a revision on."""
+        return len(self.events) - bisect_left(self.events, revision, key=lambda one: one.entry.mod_revision)
 
     def newest_since(self, revision: int) -> Iterator[Event]:
         """Yield the events from a revision on, the newest first."""

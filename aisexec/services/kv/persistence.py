@@ -74,7 +74,8 @@ class Persistence:
             stored = {LEASE.unpack(value)[0] for key, value in self._others.items() if key != HEAD_KEY}
             for lease in sorted(stored | self.store.leases.keys()):
                 self._write_lease(lease)
-            for number, key in enumerate([*self._entries, *self.store.keys], 1):
+            gone = [key for key in self._entries if key not in self.store.entries]
+            for number, key in enumerate(gone + self.store.keys, 1):
                 self._write_key(key)
                 if number % COMPARED_AT_ONCE == 0:
                     yield

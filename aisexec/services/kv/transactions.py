@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Iterator
+from itertools import repeat
 from typing import Any, Final, NamedTuple
 
 from aisexec.services.kv.store import Store
@@ -19,6 +20,9 @@ _PROPERTIES: Final = {
     Target.LEASE: operator.attrgetter("lease"),
 }
 _MISSING: Final = Entry(b"", b"", 0, 0, 0, 0)
+
+EVENT_WORK: Final = 4
+"""Looking at an event of the history takes as long as reading this many keys."""
 
 
 class Chosen(NamedTuple):
@@ -46,13 +50,14 @@ class Transaction:
             return self._put(operation)
         step = self._choose(operation)
         steps = list(_leaves(step))
-        self._check_puts([one for one in steps if isinstance(one, kv.Put)])
+        puts = [one for one in steps if isinstance(one, kv.Put)]
+        self._check_puts(puts)
         deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
         if deletions > kv.DELETIONS_MAX:
             raise RefusedError(Error.TOO_MANY_OPERATIONS)
         for one in steps:
             if isinstance(one, kv.Range):
-                self._check_range(one)
+                self._check_range(one, len(puts) + deletions)
         return self._apply(step)
 
     def _choose(self, operation: Operation) -> Step:
@@ -97,15 +102,13 @@ class Transaction:
         if len(store.keys) + keys > kv.KEYS_MAX or store.size + size > kv.STORE_BYTES_MAX:
             raise RefusedError(Error.NO_SPACE)
 
-    def _check_range(self, read: kv.Range) -> None:
+    def _check_range(self, read: kv.Range, own_events: int) -> None:
         store = self._store
         if read.revision > store.revision:
             raise RefusedError(Error.FUTURE_REVISION)
         if 0 < read.revision < store.history.compacted:
             raise RefusedError(Error.COMPACTED)
-        count = 0 if read.count_only else store.count(read.key, read.end)
-        undone = len(store.history.events) if read.revision > 0 else 0
-        self._spend((min(count, read.limit) if read.limit > 0 else count) + undone)
+        self._spend(work_of_read(store, read) + (EVENT_WORK * own_events if read.revision > 0 else 0))
 
     def _apply(self, step: Step) -> Found | Branch:
         store = self._store
@@ -138,8 +141,16 @@ class Transaction:
         if read.count_only:
             return total, []
         if read.keys_only:
-            entries = [tuple.__new__(Entry, (entry[0], b"", *entry[2:])) for entry in entries]
+            keys, _, *numbers = (map(operator.itemgetter(field), entries) for field in range(len(_MISSING)))
+            entries = list(map(tuple.__new__, repeat(Entry), zip(keys, repeat(b""), *numbers, strict=False)))
         return total, entries
+
+
+def work_of_read(store: Store, read: kv.Range) -> int:
+    """Return the keys that a read handles. Copying one without its value counts twice."""
+    count = 0 if read.count_only else store.count(read.key, read.end)
+    keys = (min(count, read.limit) if read.limit > 0 else count) * (1 + read.keys_only)
+    return keys + (EVENT_WORK * store.history.count_since(read.revision + 1) if read.revision > 0 else 0)
 
 
 def _leaves(step: Step) -> Iterator[Step]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable
 
 from aisexec_ipc import kv
@@ -51,15 +52,18 @@ def _written_by(branch: Iterable[Operation]) -> tuple[set[bytes], list[kv.Delete
     deletes = [one for one in branch if isinstance(one, kv.Delete)]
 
     def add(keys: set[bytes]) -> None:
-        for key in keys:
-            if key in puts or any(one.key <= key < (one.end or one.key + b"\0") for one in deletes):
-                raise RefusedError(Error.DUPLICATE_KEY)
+        ordered = sorted(keys)
+        ranges = ((one.key, one.end or one.key + b"\0") for one in deletes) if keys else ()
+        if puts & keys or any(bisect_left(ordered, key) < bisect_left(ordered, end) for key, end in ranges):
+            raise RefusedError(Error.DUPLICATE_KEY)
         puts.update(keys)
 
     for nested in (one for one in branch if isinstance(one, kv.Txn)):
         (puts_if, deletes_if), (puts_else, deletes_else) = map(_written_by, (nested.success, nested.failure))
         add(puts_if | puts_else)
         deletes += deletes_if + deletes_else
-    for put in (one for one in branch if isinstance(one, kv.Put)):
-        add({put.key})
+    own = [one.key for one in branch if isinstance(one, kv.Put)]
+    if len(set(own)) < len(own):
+        raise RefusedError(Error.DUPLICATE_KEY)
+    add(set(own))
     return puts, deletes

@@ -14,6 +14,9 @@ BATCH_BYTES: Final = 256 * 1024
 """An answer with old events takes no further revision beyond this size."""
 EVENT_OVERHEAD: Final = 128
 
+Versions = tuple[Sequence[Event], Sequence[Event]]
+"""Some events without their previous entries, and with them."""
+
 
 class Caller(NamedTuple):
     """A client, and the number that it has given to a call."""
@@ -43,7 +46,7 @@ class Watches:
         else:
             self._of_keys.setdefault(watch.key, {})[caller] = None
         for batch in _batches(missed):
-            self._tell([caller], batch, revision)
+            self._tell([caller], _versions(batch), range(len(batch)), revision)
 
     def remove(self, caller: Caller) -> None:
         """End a watch, if it exists, without an answer."""
@@ -72,12 +75,13 @@ class Watches:
         """Send the events of one revision."""
         if not self._watches:
             return
-        found: dict[Caller, list[Event]] = {}
-        for event in events:
+        versions = _versions(events)
+        found: dict[Caller, list[int]] = {}
+        for place, event in enumerate(events):
             for caller in self._of_keys.get(event.entry.key, ()):
-                found.setdefault(caller, []).append(event)
-        for caller, selected in found.items():
-            self._tell([caller], selected, revision)
+                found.setdefault(caller, []).append(place)
+        for caller, places in found.items():
+            self._tell([caller], versions, places, revision)
         if not self._of_ranges:
             return
         # One revision may have all keys of the store, so a range must not look at each event.
@@ -87,15 +91,22 @@ class Watches:
             if key <= keys[-1] and (end > keys[0] or end == TO_THE_END):
                 places = order[bisect_left(keys, key) : None if end == TO_THE_END else bisect_left(keys, end)]
                 if places:
-                    self._tell(callers, [events[place] for place in sorted(places)], revision)
+                    self._tell(callers, versions, sorted(places), revision)
 
-    def _tell(self, callers: Iterable[Caller], events: Sequence[Event], revision: int) -> None:
-        with_previous = Changes(tuple(events))
-        without = Changes(tuple(Event(event.entry, None) for event in events))
-        for caller in callers:
+    def _tell(self, to: Iterable[Caller], versions: Versions, places: Sequence[int], revision: int) -> None:
+        """Send the events at these places. Watches that want the same version share one answer."""
+        made: dict[bool, Changes] = {}
+        for caller in to:
             watch = self._watches[caller]
             if revision >= watch.revision:
-                self._answer(caller, with_previous if watch.wants_previous else without)
+                wanted = watch.wants_previous
+                if wanted not in made:
+                    made[wanted] = Changes(tuple(map(versions[wanted].__getitem__, places)))
+                self._answer(caller, made[wanted])
+
+
+def _versions(events: Sequence[Event]) -> Versions:
+    return [tuple.__new__(Event, (event.entry, None)) for event in events], events
 
 
 def _batches(events: Sequence[Event]) -> Iterator[list[Event]]:

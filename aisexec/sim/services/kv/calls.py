@@ -88,7 +88,7 @@ class Observed:
     serves_from: float = inf
     """The time from which the store must serve without a pause."""
     pauses: Sequence[tuple[float, float, int]] = ()
-    """The periods in which a daemon was paused or synchronising, as (begin, end, nodeid)."""
+    """The periods in which a daemon was paused, as (begin, end, nodeid)."""
     drift: float = 0.0
     """The most by which a node's clock runs fast or slow, as a fraction."""
     slack: float = 1.0

@@ -54,8 +54,8 @@ def _keys_unwritten() -> Patches:
 
 @MUTATIONS.add("kv-refused-but-done", "a write in doubt is reported as refused", "store linearizable")
 def _refused_but_done() -> Patches:
-    end = Calls._end
-    return [(Calls, "_end", lambda self, call, error: end(self, call, kv.Error.NO_QUORUM))]
+    end = Calls.end
+    return [(Calls, "end", lambda self, call, error: end(self, call, kv.Error.NO_QUORUM))]
 
 
 @MUTATIONS.add("kv-renewal-ignored", "a renewal does not start a lease's time again", "store leases")

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from math import inf
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.index import index
 from aisexec.sim.checkers.standing import TERM_TIME, must_have_durable_state, must_have_taken_over
 from aisexec.sim.cluster.history import History
 from aisexec.sim.services.kv.calls import Call, Observed, Received
@@ -29,15 +27,7 @@ def observed(history: History) -> Observed:
         for event in program.events:
             own[event.content[0].call].answers.append(Received(event.at, event.content[0]))
         calls += own.values()
-    return Observed(calls, _serves_from(history, calls), [*history.pauses, *_syncs(history)], history.drift)
-
-
-def _syncs(history: History) -> Iterator[tuple[float, float, int]]:
-    """Yield the periods in which a node synchronises. It holds back the events of all services then."""
-    indexed = index(history)
-    for incarnation, tenures in indexed.tenures.items():
-        for one in (tenure for tenure in tenures if tenure.ring is not None):
-            yield one.at, one.synchronised_at or min(one.left_at, indexed.until(incarnation)), incarnation[0]
+    return Observed(calls, _serves_from(history, calls), history.pauses, history.drift)
 
 
 def _serves_from(history: History, calls: list[Call]) -> float:

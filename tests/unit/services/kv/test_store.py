@@ -147,3 +147,15 @@ def test_transfer_carries_keys_leases_and_history_in_bounded_parts():
     assert vars(receiver.store) | {"history": vars(receiver.store.history)} == vars(store) | {
         "history": vars(store.history)
     }
+
+
+def test_read_at_a_revision_is_charged_for_the_changes_since_then(monkeypatch):
+    monkeypatch.setattr(kv, "KEYS_PER_CALL_MAX", 100)
+    store = Store()
+    for number in range(20):
+        call(store, Put(b"%d" % number))
+    newest, oldest = Range(b"0", revision=store.revision), Range(b"0", revision=2)
+    assert call(store, Txn((), (newest,) * 50)).succeeded
+    assert call(store, oldest).total == 1
+    assert refusal(store, Txn((), (oldest,) * 2)) is Error.TOO_MANY_OPERATIONS
+    assert refusal(store, Txn((), (Delete(b"0", b"a"), newest, newest))) is Error.TOO_MANY_OPERATIONS
