@@ -8,8 +8,8 @@ fence = text(default='', change=reload)
 # With yes and a fence command, a lost node's services and locks are taken over only after fencing has succeeded. With
 # no, they are also taken over when the node's lease expires.
 fence_required = choice('yes', 'no', default='yes', change=reload)
-# With two_node: how long the node that runs fewer services waits before fencing its peer, so that the two do
-# not fence each other.
+# With two_node: how long the loser of a fence race waits before fencing its peer, so that the two do not
+# fence each other. The winner is the node that holds kv.leader_key, or else the one that runs more services.
 fence_delay = duration(default=5000, unit=ms, change=reload)
 # How long one run of a fence agent or fence command may take.
 fence_timeout = duration(default=60000, min=1000, unit=ms, change=reload)

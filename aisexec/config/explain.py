@@ -44,13 +44,13 @@ def store_report(loaded: Loaded, config: Effective) -> str:
     """Return the lines of `aisexec -t` about the pause of the key-value store, if that is configured."""
     section, quorum = loaded.values.one("kv"), config.quorum
     is_configured = section.value("listen") or section.value("leader_key")
-    if not is_configured or not quorum.provider or quorum.device is not None or len(config.nodes) < 2:
+    if not is_configured or not quorum.provider or len(config.nodes) < 2:
         return ""
     head = "When a node is lost, the key-value store pauses"
     pause = longest_pause(loaded.values, config)
     if pause is None:
         return f"{head} until that node returns or an operator steps in; use fencing or a third vote\n"
-    ttl, loop_wait, retry_timeout = patroni_timeouts(pause.seconds)
+    ttl, loop_wait, retry_timeout = patroni_timeouts(pause.of_leader)
     return (
         f"{head} for up to {pause.seconds:.1f} s ({pause.terms})\n"
         f"Patroni timeouts that fit: ttl {ttl}, loop_wait {loop_wait}, retry_timeout {retry_timeout}\n"

@@ -13,6 +13,10 @@ RESUME_TIME: Final = 1.0
 """Seconds allowed for a new ring to synchronise and to write its view to the disks."""
 FENCE_TIME: Final = 5.0
 """Seconds that a fence device is assumed to take. The configuration has only an upper limit."""
+QNETD_WAIT: Final = 1.2
+"""corosync-qnetd waits for a silent node for this multiple of the quorum device's timeout."""
+VOTE_TIME: Final = 1.0
+"""Seconds allowed for corosync-qnetd to move its vote."""
 
 LOOP_WAIT: Final = 5
 RETRY_SPARE: Final = 3.0
@@ -26,6 +30,8 @@ class Pause(NamedTuple):
 
     seconds: float
     terms: str
+    of_leader: float
+    """The pause on a surviving node that holds `kv.leader_key`, which does not wait for `fence_delay`."""
 
 
 class PatroniTimeouts(NamedTuple):
@@ -37,17 +43,20 @@ class PatroniTimeouts(NamedTuple):
 
 
 def longest_pause(root: Values, config: Effective) -> Pause | None:
-    """Return the pause of a cluster without a quorum device, or None if the store waits for the lost node."""
+    """Return the pause after the loss of one node, or None if the store waits for that node."""
     totem, quorum = config.totem, config.quorum
-    ring = totem.token + totem.consensus
-    resume = f"{RESUME_TIME:g} s to resume"
-    if quorum.two_node:
-        if not fence_topology(root)[0].is_configured:
-            return None
+    seconds, terms, saved = totem.token + totem.consensus, "token + consensus", 0.0
+    if quorum.device is not None:
+        seconds = max(seconds, QNETD_WAIT * quorum.device.timeout / 1000) + VOTE_TIME
+        terms = f"the longer of {terms} and {QNETD_WAIT:g} x device timeout + {VOTE_TIME:g} s for the vote"
+    elif quorum.two_node and fence_topology(root)[0].is_configured:
         delay = root.one("amf").value("fence_delay") / 1000
-        terms = f"token + consensus + fence_delay + an assumed {FENCE_TIME:g} s for the fence device"
-        return Pause(ring + delay + FENCE_TIME + RESUME_TIME, f"{terms} + {resume}")
-    return Pause(ring + RESUME_TIME, f"token + consensus + {resume}") if len(config.nodes) > 2 else None
+        seconds, saved = seconds + delay + FENCE_TIME, delay if root.one("kv").value("leader_key") else 0.0
+        terms += f" + fence_delay + an assumed {FENCE_TIME:g} s for the fence device"
+    elif quorum.two_node or len(config.nodes) <= 2:
+        return None
+    seconds += RESUME_TIME
+    return Pause(seconds, f"{terms} + {RESUME_TIME:g} s to resume", seconds - saved)
 
 
 def patroni_timeouts(pause: float) -> PatroniTimeouts:

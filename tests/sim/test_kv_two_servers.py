@@ -23,6 +23,7 @@ LEADER = b"/service/shop/leader"
 KEY = section("kv", {"leader_key": LEADER.decode()})
 FENCE = section("amf", {"fence": "/usr/local/sbin/power-off"})
 TWO_NODE = "two_node: 1"
+DEVICE = "device {{\n votes: 1\n model: net\n timeout: {timeout}\n net {{\n host: witness\n}}\n}}\n"
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 
 
@@ -121,15 +122,18 @@ def test_lower_id_wins_without_a_leader(rest, key, value):
     assert cluster.split() == [1]
 
 
-def test_leader_does_not_wait_for_fence_delay():
+def test_leader_does_not_wait_for_fence_delay(monkeypatch):
+    monkeypatch.setattr(guard, "FENCE_TIME", FENCE_TIME)
     cluster = Servers()
     cluster.write(2, LEADER, b"beta")
-    cluster.nodes[1].power_off()
-    assert cluster.write(2, b"after", b"1") < 5.0
+    cluster.pause(1)
+    assert cluster.write(2, b"after", b"1") <= cluster.predicted.of_leader == cluster.predicted.seconds - 5.0
 
 
 SETUPS = {
     "fence": (2, TWO_NODE, FENCE + KEY),
+    "quorum-device": (2, DEVICE.format(timeout=5000), KEY),
+    "slow-quorum-device": (2, DEVICE.format(timeout=10000), KEY),
     "three": (3, "", KEY),
     "three-and-fence": (3, "", FENCE + KEY),
 }
@@ -146,6 +150,15 @@ def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
     assert cluster.predicted.seconds - 2.5 < pause <= cluster.predicted.seconds
 
 
+def test_call_times_out_while_synchronisation_waits_for_the_quorum_device():
+    cluster = Servers(*SETUPS["slow-quorum-device"])
+    cluster.pause(1)
+    began = cluster.now
+    assert cluster.clients[2].ask(kv.Put(b"k")) == kv.Failure(kv.Error.TIMEOUT)
+    assert cluster.nodes[2].executive.sync.running
+    assert cluster.now - began == pytest.approx(kv.CALL_TIMEOUT, abs=0.1)
+
+
 def test_two_servers_without_a_fence_wait():
     cluster = Servers(rest=KEY)
     assert "until that node returns" in cluster.report
@@ -156,5 +169,7 @@ def test_two_servers_without_a_fence_wait():
 def test_check_names_the_pause_and_the_timeouts_only_if_the_store_is_configured():
     report = Servers(token=3000).report
     assert "pauses for up to 17.6 s" in report
-    assert report.endswith("ttl 47, loop_wait 5, retry_timeout 21\n")
+    assert report.endswith("ttl 37, loop_wait 5, retry_timeout 16\n")
+    without_leader_key = FENCE + section("kv", {"listen": "http://127.0.0.1:2379"})
+    assert Servers(rest=without_leader_key, token=3000).report.endswith("retry_timeout 21\n")
     assert not Servers(rest=FENCE).report

@@ -190,7 +190,8 @@ class RehearsedCluster(Network):
         return all((nodeid, link.number) in self._dead_links for link in self.subject.links)
 
     def _reaches_outside(self, nodeid: int) -> bool:
-        return not self.is_cut_off(nodeid)
+        """corosync-qdevice also falls silent with a paused daemon, because its calls to the daemon block."""
+        return not self.is_cut_off(nodeid) and not self.nodes[nodeid].paused
 
     def cut(self, nodes: Iterable[int], links: Collection[int] | None = None) -> None:
         """Take down the given links of these nodes, or all their links if `links` is None."""
