@@ -232,7 +232,9 @@ class Watch(NamedTuple):
 
 
 class Cancel(NamedTuple):
-    """End the watch that the call with this number has started. Its answers may still arrive before this one.
+    """End the watch that the call with this number has started.
+
+    Its answers may still arrive before this one. A watch that has not begun yet gets no answer at all.
     """
 
     call: int

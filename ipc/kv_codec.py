@@ -151,15 +151,17 @@ class Reader:
         key, end, value = self.take(key), self.take(end), self.take(value)
         return kv.Compare(key, kv.Target(target), kv.Relation(relation), number, value, end)
 
-    def result(self) -> Any:
+    def result(self, depth: int = 0) -> Any:
         """Read a result."""
         tag = self._tag()
+        if tag >= len(_RESULTS) or depth > kv.DEPTH_MAX:
+            raise BadMessageError(f"unexpected result {tag} at level {depth}")
         _, *fields = self.fields(_RESULTS[tag])
         if tag == _FOUND:
             entries = tuple([self.entry() for _ in range(fields[2])]) if fields[2] else ()
             return _new(kv.Found, (fields[0], fields[1], entries))
         if tag == _BRANCH:
-            return kv.Branch(fields[0], tuple([self.result() for _ in range(fields[1])]))
+            return kv.Branch(fields[0], tuple([self.result(depth + 1) for _ in range(fields[1])]))
         if tag == _LEASE:
             keys = tuple([self.take(self.fields(_LENGTH)[0]) for _ in range(fields[3])])
             return kv.Lease(fields[0], fields[1], fields[2], keys)

@@ -75,7 +75,7 @@ class Pipeline(ServiceHandle[Answer]):
     def _decode(self, message: bytes) -> Answer | None:
         try:
             return self._assembler.feed(message)
-        except (struct.error, IndexError) as error:
+        except struct.error as error:
             raise ValueError(f"malformed answer: {error}") from None
 
     def _call_back(self, event: Answer) -> None:

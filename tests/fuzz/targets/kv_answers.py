@@ -24,8 +24,7 @@ RESULTS: Final = (
     kv.Lease(1, -1, 5, (b"a", b"")), kv.Leases((1, -2)), kv.Size(1, 2, 3, 4, 5), kv.Done(),
     kv.Failure(kv.Error.COMPACTED, 7),
 )  # fmt: skip
-MALFORMED: Final = (ValueError, struct.error, IndexError, RecursionError)
-"""The decoder trusts the daemon: it does not check the tag of a result, nor the depth of branches."""
+MALFORMED: Final = (ValueError, struct.error)
 
 
 def _decode(assembler: Assembler, data: bytes, part_size: int) -> kv.Answer | None:
