@@ -1,5 +1,6 @@
 """The gateway tells its clients when the daemon is gone, and serves again when it is back."""
 
+import json
 import signal
 from contextlib import closing
 
@@ -34,6 +35,22 @@ def test_restart_of_the_daemon_ends_watches_and_keeps_keys(node, url):
         assert answer["kvs"][0]["value"] == "Yg=="
         assert answer["header"]["cluster_id"] == written["cluster_id"]
         assert int(answer["header"]["raft_term"]) >= int(written["raft_term"])
+
+
+def test_watch_leaves_its_connection_open_like_etcd(node, url):
+    """Patroni interrupts a watch by its connection's socket, which http.client drops on Connection: close."""
+    with closing(JsonClient(url)) as client:
+        wait_healthy(client)
+        connection = client._connection
+        connection.request("POST", "/v3/watch", json.dumps(WATCH))
+        response, sock = connection.getresponse(), connection.sock
+        assert sock is not None
+        assert json.loads(response.readline())["result"]["created"]
+        node.stop()
+        assert json.loads(response.read())["error"]["code"] == 14
+        node.start()
+        wait_healthy(client)
+        assert connection.sock is sock
 
 
 @pytest.mark.more

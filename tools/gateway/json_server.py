@@ -98,8 +98,7 @@ class JsonCall:
             except CallError as error:
                 self.end(error.status)
             if self._method is api.WATCH:
-                self._stream()
-                return False
+                return self._stream()
             while not self._has_ended:
                 self._wait()
             self._peer.send(self._whole_response())
@@ -124,15 +123,19 @@ class JsonCall:
             return _error_response(self._status, is_last=is_last)
         return _response(HTTPStatus.OK, b"".join(self._answers), is_last=is_last)
 
-    def _stream(self) -> None:
-        """Send each answer as one chunk, which some clients rely on, until the call ends."""
-        listener = gevent.spawn(self._await_hang_up)
+    def _stream(self) -> bool:
+        """Send each answer as one chunk, which some clients rely on. Return as `run` does.
+
+        The connection stays open, as etcd's does. After `Connection: close`, Python's HTTP client gives up
+        its socket, and Patroni could never interrupt the watch to rebuild its cache.
+        """
+        listener, is_last = gevent.spawn(self._await_hang_up), self._head.is_last
         try:
             self._wait()
             if not self._answers and self._status is not None:
                 self._peer.send(_error_response(self._status, is_last=True))
-                return
-            self._peer.send(_HEADS[HTTPStatus.OK] + _CLOSE + b"Transfer-Encoding: chunked\r\n\r\n")
+                return False
+            self._peer.send(_HEADS[HTTPStatus.OK] + _CLOSE * is_last + b"Transfer-Encoding: chunked\r\n\r\n")
             while self._answers or not self._has_ended:
                 answers, self._answers = self._answers, []
                 self._peer.send(b"".join(map(_chunk, answers)))
@@ -143,9 +146,11 @@ class JsonCall:
                 code, text = self._status
                 error = {"grpc_code": int(code), "http_code": int(_HTTP_STATUS[code]), "code": int(code)}
                 self._peer.send(_chunk(dumps({"error": {**error, "message": text}}).encode() + b"\n"))
-            self._peer.send(_chunk(b""))
+            is_last |= listener.ready()
         finally:
             listener.kill()
+        self._peer.send(_chunk(b""))
+        return not is_last
 
     def _await_hang_up(self) -> None:
         with suppress(OSError):
