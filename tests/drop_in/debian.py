@@ -21,6 +21,7 @@ WITH_PACEMAKER = "corosync pacemaker pacemaker-cli-utils pacemaker-resource-agen
 OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
+    "patroni": "postgresql patroni",
     "fresh": "openssh-server iputils-ping",
 }
 """The packages installed on each kind of machine."""

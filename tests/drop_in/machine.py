@@ -134,11 +134,32 @@ class Machine:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._init, signal.SIGKILL)
 
+    def pause(self) -> None:
+        """Stop all processes, as a hypervisor can."""
+        self._signal_all(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Continue after `pause`."""
+        self._signal_all(signal.SIGCONT)
+        self._continue_parents()
+
+    def _continue_parents(self) -> None:
+        """Continue each nsenter, which stops with its child and would then never reap it."""
+        for program in self._programs:
+            program.send_signal(signal.SIGCONT)
+
+    def _signal_all(self, number: signal.Signals) -> None:
+        # In the machine's PID namespace, -1 reaches no process of the host.
+        script = f"import os; os.getppid() == 0 and os.kill(-1, {int(number)})"
+        inside = ["nsenter", f"--target={self._init}", "--pid"]
+        subprocess.run([*inside, sys.executable, "-SEc", script], check=True)
+
     def cut_power(self) -> None:
         """Kill all processes at once and wait for them."""
         if self._unshare is None:
             return
         self.switch_off()
+        self._continue_parents()
         self._unshare.wait(TIMEOUT)
         for program in self._programs:
             program.wait(TIMEOUT)

@@ -101,7 +101,7 @@ class Page:
 
     def command(self, start: str) -> str:
         """Return the page's command that begins with `start`, and mark it as covered."""
-        inline = re.findall("`([^`]+)`", self.path.read_text())
+        inline = re.findall("`([^`]+)`", self.path.read_text().replace("```", ""))
         found = [line for line in [*self.left, *self.commands, *inline] if line.startswith(start)]
         assert found, f"{self.path} has no command `{start}...`"
         if found[0] in self.left:

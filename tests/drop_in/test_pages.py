@@ -33,7 +33,10 @@ ELSEWHERE = {
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py",
+    "programming/application": "tests/cluster/test_example_application.py",
+    "programming/testing": "tests/cluster/test_dev.py",
     "programming/tutorial": "tests/cluster/test_quick_start.py",
+    "rdma": "tests/vm/test_rdma.py",
     "upgrading": "tests/drop_in/test_upgrades.py",
 }
 """Pages whose commands other tests run."""
@@ -282,6 +285,52 @@ def test_cluster_setup_with_pcs(release: str, tmp_path: Path) -> None:
         page.type("pcs cluster setup", "alpha")
         Page("installation", site).type("corosync-quorumtool", SERVERS, see=THREE)
         Page("coming-from-pacemaker", site).type("systemctl disable --now pacemaker", SERVERS)
+    finally:
+        site.close()
+
+
+@pytest.mark.parametrize("release", ["12", "13"])
+def test_patroni(release: str, tmp_path: Path) -> None:
+    """This tests the package and the units. tests/drop_in/test_patroni.py has the failures."""
+    if reason := debian.missing():
+        pytest.skip(reason)
+    both, members = "alpha beta", "patronictl -c /etc/patroni/config.yml list"
+    site = Site(release, tmp_path, both.split(), package_for(release), "patroni")
+    try:
+        page = Page("patroni", site)
+        Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
+        page.type("systemctl disable --now postgresql", both)
+        cluster = Page("two-servers", site).block("totem {")
+        on(site, "alpha", "corosync-keygen")
+        key = site.machines["alpha"].path("/etc/corosync/authkey").read_bytes()
+        on(site, "beta", "install -m 400 /dev/null /etc/corosync/authkey")
+        site.machines["beta"].path("/etc/corosync/authkey").write_bytes(key)
+        for name, machine in site.machines.items():
+            machine.path("/etc/corosync/corosync.conf").write_text(cluster + page.block("kv {"))
+            config = page.block("scope:").replace("alpha", name)
+            config = config.replace("192.0.2.1:", f"{machine.host.address}:")
+            programs = machine.run("echo /usr/lib/postgresql/*/bin").strip()
+            config = config.replace("/usr/lib/postgresql/15/bin", programs)
+            machine.path("/etc/patroni/config.yml").write_text(config)
+
+        # Only root may read beta's configuration.
+        nodes = cluster[cluster.index("nodelist {") : cluster.index("quorum {")]
+        site.machines["beta"].path("/etc/corosync/gateway.conf").write_text(nodes + page.block("kv {"))
+        options = Page("etcd-gateway", site).command("AISEXEC_GATEWAY_OPTIONS=")
+        on(site, "beta", f"chmod 600 /etc/corosync/corosync.conf; echo '{options}' >>/etc/default/aisexec")
+
+        page.type_at_once("systemctl enable --now corosync aisexec-gateway", both)
+        on(site, both, "install -d -o postgres /srv/pg; mkdir /etc/systemd/system/patroni.service.d")
+        page.write("[Unit]", "/etc/systemd/system/patroni.service.d/order.conf", both)
+        page.type("systemctl enable --now patroni", "alpha")
+        page.type(members, "alpha", see="Leader")
+        page.type("systemctl enable --now patroni", "beta")
+        page.type(members, "beta", see="Sync Standby")
+
+        # There is no fence device, so beta takes over only because alpha hands over.
+        on(site, "alpha", "systemctl stop corosync aisexec-gateway patroni")
+        on(site, "beta", f"until {members} | grep -q 'beta .* Leader'; do sleep 1; done")
+        page.end()
     finally:
         site.close()
 
