@@ -272,8 +272,7 @@ class KeyValue(KeyValueSocket):
         position, term = durable.position, durable.view_number.ring_seq
         header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
         self._clients.hold(tuple.__new__(Uncommitted, (position, header, outcome, call, size)))
-        if position <= durable.stored:  # else `on_committed` follows
-            self._clients.release(position)
+        self._clients.release(durable.stored)
 
     # ------------------------------------------------------------- ring changes
 
