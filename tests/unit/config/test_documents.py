@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pwd
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -47,6 +48,13 @@ def addresses_of(text: str) -> tuple[Address, ...]:
     assert node is not None
     found = re.findall(r"ring(\d)_addr: (\S+)", node[1])
     return LO, *(address(f"eth{number}", f"{text}/24") for number, text in found)
+
+
+@pytest.fixture(autouse=True)
+def _users_of_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pages install the packages that create these users."""
+    look_up, created = pwd.getpwnam, ("aisexec-gateway", "postgres")
+    monkeypatch.setattr(pwd, "getpwnam", lambda name: look_up("nobody" if name in created else name))
 
 
 @pytest.mark.parametrize("block", CONFIGURATIONS, ids=str)
