@@ -148,6 +148,8 @@ class Store:
         events, self._events = self._events, []
         if events:
             self.revision += 1
+            if len(events) > 1:
+                _hide_intermediate_entries(events)
             self.history.extend(events)
         return events
 
@@ -163,3 +165,12 @@ class Store:
             raise ValueError("a key is out of order, or has an unknown lease")
         self.keys.append(entry.key)
         self._count(entry)
+
+
+def _hide_intermediate_entries(events: list[Event]) -> None:
+    """If a revision puts and then deletes a key, give the deletion the entry from before it, as etcd does."""
+    before: dict[bytes, Entry | None] = {}
+    for place, event in enumerate(events):
+        previous = before.setdefault(event.entry.key, event.previous)
+        if previous is not event.previous and event.is_deletion:
+            events[place] = Event(event.entry, previous)

@@ -46,6 +46,8 @@ class Transaction:
     def run(self, operation: Operation) -> Found | Branch:
         """Carry out a validated operation, or raise RefusedError. The caller commits the revision."""
         if isinstance(operation, kv.Put):  # the most frequent call needs only its own check
+            if operation.lease and operation.lease not in self._store.leases:
+                raise RefusedError(Error.LEASE_NOT_FOUND)  # etcd checks this first, except in a transaction
             self._check_puts([operation])
             return self._put(operation)
         step = self._choose(operation)

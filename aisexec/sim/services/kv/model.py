@@ -101,5 +101,6 @@ class Change:
     def _delete(self, entries: list[Entry]) -> list[Entry]:
         for old in entries:
             del self.keys[old.key]
-            self.events.append(Event(_ABSENT._replace(key=old.key, mod_revision=self._revision + 1), old))
+            deletion = _ABSENT._replace(key=old.key, mod_revision=self._revision + 1)
+            self.events.append(Event(deletion, self._before.get(old.key)))
         return entries

@@ -159,3 +159,18 @@ def test_read_at_a_revision_is_charged_for_the_changes_since_then(monkeypatch):
     assert call(store, oldest).total == 1
     assert refusal(store, Txn((), (oldest,) * 2)) is Error.TOO_MANY_OPERATIONS
     assert refusal(store, Txn((), (Delete(b"0", b"a"), newest, newest))) is Error.TOO_MANY_OPERATIONS
+
+
+def test_missing_key_and_missing_lease_are_reported_in_etcds_order():
+    put = Put(b"a", lease=9, keeps_value=True)
+    assert refusal(Store(), put) is Error.LEASE_NOT_FOUND
+    assert refusal(Store(), Txn((), (put,))) is Error.KEY_NOT_FOUND
+
+
+def test_deletion_of_a_key_that_its_transaction_has_put_shows_the_entry_from_before():
+    store = Store()
+    call(store, Put(b"a", b"old"))
+    old = store.entries[b"a"]
+    call(store, Txn((), (Put(b"a", b"new"), Put(b"b"), Delete(b"a", kv.TO_THE_END))))
+    assert [event.previous for event in store.history.events if event.is_deletion] == [old, None]
+    assert store.read_at(b"a", kv.TO_THE_END, old.mod_revision) == (1, [old])
