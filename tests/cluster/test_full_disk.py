@@ -51,12 +51,15 @@ def test_full_disk_blocks_only_durable_changes(node: Node) -> None:
 
         writer = threading.Thread(target=write, daemon=True)
         writer.start()
-        wait_until(lambda: state(node)[0] == 1, TIMEOUT, "the disk is full")
-        assert "No space left on device" in state(node)[1]
-        with connect(node) as second, second.mapping("in memory") as still:
-            still["a"] = b"1"
-        assert writer.is_alive()
-        (node.state_dir / "useless").unlink()
+        try:
+            wait_until(lambda: state(node)[0] == 1, TIMEOUT, "the disk is full")
+            assert "No space left on device" in state(node)[1]
+            with connect(node) as second, second.mapping("in memory") as still:
+                still["a"] = b"1"
+            assert writer.is_alive()
+            assert "writable again" not in node.log.text(0)
+        finally:
+            (node.state_dir / "useless").unlink()  # otherwise closing the handle would wait for the writer
         writer.join(TIMEOUT)
         assert not writer.is_alive()
         assert (len(durable["a"]), other["a"]) == (len(MEGABYTE) - WRITES + 1, b"1")

@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
-from aisexec.journal.steps import Step
+from aisexec.journal.steps import DropSegments, Step
 from aisexec.services.base import Context
 from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.messages import DiskProgress
@@ -62,6 +62,8 @@ class Writer:
         """True if changes have been applied since the owners last finished a batch."""
         self._busy = False
         """True while a disk step is in flight or has been requested."""
+        self._only_drops = False
+        """True if the step in flight only deletes files. That also works on a full disk."""
         self._progress_queue: deque[tuple[int, DiskProgress]] = deque()
         """Pairs of a journal LSN and the progress to report once that LSN is synced."""
         self._recorded: tuple[View, bool] | None = None
@@ -249,7 +251,7 @@ class Writer:
         self._finish_batch()
         is_consistent = self._target is not None and self._recorded is not None
         step = self._journal.take() if is_consistent and self._journal is not None else None
-        self._busy = step is not None
+        self._busy, self._only_drops = step is not None, isinstance(step, DropSegments)
         return step
 
     def _on_step_done(self, error: str | None) -> None:
@@ -257,9 +259,9 @@ class Writer:
         assert journal is not None
         journal.done(error)
         self._busy = False
-        if self.failure != journal.failure:
+        if self.failure != journal.failure and not self._only_drops:
             self._set_failure(journal.failure)
-        if self.failure:
+        if journal.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return
         saved: DiskProgress | None = None
