@@ -36,13 +36,15 @@ nodeid = u32(default=None, change=ignored)
 # Clear the top bit of a nodeid that is derived from an IPv4 address.
 clear_node_high_bit = choice('yes', 'no', default='no', change=start)
 # Encrypt and authenticate cluster traffic. Sets the defaults crypto_cipher aes256 and crypto_hash sha256.
-secauth = choice('on', 'off', also='false no 0', default='off', change=start, knet=reload)
+# Default: on in a file without a node list, otherwise off.
+secauth = choice('on', 'off', also='false no 0', default=None, change=start, knet=reload)
 # Encryption library. Default: the fastest one installed. The knet values nss and gcrypt also select the
 # default.
 crypto_model = choice('nss', 'openssl', 'gcrypt', 'pycryptodome', default=None, change=start, knet=reload)
 # Cipher: AES-CBC with knet, AES-GCM or ChaCha20-Poly1305 with the other transports; requires crypto_hash.
-crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
-# HMAC that authenticates traffic. Except with knet, it is used only if crypto_cipher is none.
+# The weaker sober128 is for udp and udpu only, and requires crypto_hash sha1.
+crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', 'sober128', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
+# HMAC that authenticates traffic. Except with knet, it is used only if crypto_cipher is none or sober128.
 crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', default=None, change=start, knet=reload)
 # Cipher of corosync 1.x and 2.x.
 crypto_type = text(default=None, change=ignored)

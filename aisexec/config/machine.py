@@ -130,8 +130,7 @@ class Machine:
     crypto_models: Container[str] = frozenset(CRYPTO_PACKAGES)
     """The crypto_model values whose library is installed."""
     sealing_problem: Callable[[str, str], str] = lambda cipher, hashing: ""
-    """Returns why libcrypto cannot provide a cipher and hash for knet, or "". One of the two may be "none".
-    """
+    """Returns why knet's default library cannot provide a cipher and hash, or "". One may be "none"."""
     compressions: Container[str] = frozenset(COMPRESSIONS)
     """The knet compression models whose library is installed."""
     state_dir: str | None = None
@@ -203,7 +202,14 @@ def _has_model(model: str) -> bool:
 
 
 def sealing_problem(cipher: str, hashing: str) -> str:
-    """Return why libcrypto cannot provide the algorithms, or "". It may be missing, or in FIPS mode."""
+    """Return why knet's default library cannot provide the algorithms, or "".
+
+    pycryptodome replaces a missing libcrypto, but not one that refuses an algorithm, as in FIPS mode.
+    """
+    try:
+        _libcrypto.library()
+    except _libcrypto.LibcryptoError as error:
+        return "" if _has_model("pycryptodome") else f"{error}, and pycryptodome is not installed"
     try:
         if hashing != "none":
             _libcrypto.Hmac(hashing, bytes(KEY_SIZE_MIN))
