@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import errno
 
-from aisexec_ipc.errors import CsError, from_errno, strerror
+from aisexec_ipc.errors import CsError, SaAisError, from_errno, strerror
 
-__all__ = ["CsError", "CsException", "error_class", "from_os_error", "strerror"]
+__all__ = ["CsError", "CsException", "SaAisError", "error_class", "from_os_error", "strerror"]
 
 
 class CsException(Exception):

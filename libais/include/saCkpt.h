@@ -55,6 +55,9 @@ typedef struct {
     SaUint32T memoryUsed;
 } SaCkptCheckpointDescriptorT;
 
+/* Release A.01.01 and early versions of OpenAIS use this name for the same structure. */
+typedef SaCkptCheckpointDescriptorT SaCkptCheckpointStatusT;
+
 /* ------------------------------------------------------------------ sections */
 
 typedef struct {
