@@ -10,15 +10,16 @@ from collections.abc import Sequence
 from typing import Final
 
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
+from aisexec.config.paths import DEFAULT_KEYFILE, config_path, key_path
 
-DEFAULT_KEYFILE: Final = "/etc/corosync/authkey"
 DEFAULT_RANDOM_FILE: Final = "/dev/urandom"
 DEFAULT_SIZE: Final = 256
 _SIZES: Final = f"{KEY_SIZE_MIN} to {KEY_SIZE_MAX}"
 
 USAGE: Final = f"""\
 Usage: corosync-keygen [-k <keyfile>] [-s size] [-r <randomfile>] [-l] [-h]
-     -k / --key-file=<filename>     write the key to this file (default: {DEFAULT_KEYFILE})
+     -k / --key-file=<filename>     write the key to this file (default: {DEFAULT_KEYFILE}, or
+                                    /etc/ais/authkey if the configuration is in /etc/ais)
      -s / --size=<bytes>            length of the key, {_SIZES} (default: {DEFAULT_SIZE})
      -r / --random-file=<filename>  source of random bytes (default: {DEFAULT_RANDOM_FILE})
      -l / --less-secure             accepted for compatibility and ignored
@@ -53,7 +54,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"corosync-keygen: {error}", file=sys.stderr)
         print("Error parsing command line options.")
         return FAILED
-    keyfile, random_file, size = DEFAULT_KEYFILE, DEFAULT_RANDOM_FILE, DEFAULT_SIZE
+    keyfile, random_file, size = key_path(config_path()), DEFAULT_RANDOM_FILE, DEFAULT_SIZE
     try:
         for option, value in options:
             if option in ("-k", "--key-file"):
@@ -84,6 +85,7 @@ def _generate(keyfile: str, random_file: str, size: int) -> None:
     print(f"Gathering {size * 8} bits for key from {random_file}.", flush=True)
     key = _gather(random_file, size)
     try:
+        os.makedirs(os.path.dirname(keyfile) or ".", 0o755, exist_ok=True)
         # Create it without access for others. _write() also sets the mode, in case the file existed.
         descriptor = os.open(keyfile, os.O_CREAT | os.O_WRONLY | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     except (OSError, ValueError) as error:

@@ -13,6 +13,7 @@ import gevent
 
 from aisexec.config import Effective, Loaded
 from aisexec.config.executive import executive_options
+from aisexec.config.explain import files_in_use
 from aisexec.config.keys import configuration_keys
 from aisexec.diagnostics.blackbox import Blackbox
 from aisexec.diagnostics.log import LogError, Logger
@@ -106,6 +107,8 @@ def _run(
         f"Corosync Cluster Engine {STOCK_VERSION} starting up:"
         f" aisexec {VERSION} as node {config.network.nodeid}",
     )
+    if loaded.is_from_openais:
+        log_main(LOG_NOTICE, files_in_use(loaded))
     for problem in loaded.warnings:
         log_main(LOG_WARNING, str(problem))
     active = ActiveConfig(loaded, config, os.path.abspath(loaded.path))

@@ -7,9 +7,10 @@
 
 from aisexec.config.effective import effective
 from aisexec.config.explain import check_report, explain
-from aisexec.config.load import Loaded, config_path, load
+from aisexec.config.load import Loaded, load
 from aisexec.config.machine import LocalAddress, Machine, this_machine
 from aisexec.config.model import Effective, Logging, Network, Node, Quorum, System
+from aisexec.config.paths import config_path
 from aisexec.config.problems import Problem, Where
 
 __all__ = [

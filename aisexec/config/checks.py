@@ -5,6 +5,7 @@ from __future__ import annotations
 from aisexec.config.grammar import Section
 from aisexec.config.links import check_links
 from aisexec.config.network import link_number
+from aisexec.config.no_nodelist import check_without_nodelist, has_nodelist
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values, keys
 from aisexec.config.security import check_crypto
@@ -25,7 +26,10 @@ def check_values(root: Values, problems: Problems) -> None:
     if root.one("totem").value("transport") == "knet":
         check_links(root, problems)
     _check_interfaces(root, problems)
-    _check_nodelist(root, problems)
+    if has_nodelist(root):
+        _note_old_form(root, problems)
+    else:
+        check_without_nodelist(root, problems)
     _check_durable(root, problems)
     _note_ignored(root, problems)
     _note_ipc(root, problems)
@@ -63,16 +67,6 @@ def _check_interfaces(root: Values, problems: Problems) -> None:
                 f"can only set link priority on knet transport type for interface {link}",
                 "remove it",
             )
-        if section.given("bindnetaddr") and root.one("nodelist").all("node"):
-            problems.warning(
-                section.where_of("bindnetaddr"),
-                "interface section bindnetaddr is used together with nodelist",
-                "the address in the nodelist is used: remove bindnetaddr",
-            )
-        if section.all("member"):
-            problems.warning(
-                section.all("member")[0].where, "member sections are ignored", "write a nodelist instead"
-            )
 
 
 def _further_interface(section: Values, key: str, link: int, problems: Problems) -> None:
@@ -92,54 +86,43 @@ def _further_interface(section: Values, key: str, link: int, problems: Problems)
         )
 
 
-def _check_nodelist(root: Values, problems: Problems) -> None:
-    nodes = root.one("nodelist").all("node")
-    if not nodes:
-        members = [
-            member.value("memberaddr")[-1]
-            for interface in root.one("totem").all("interface")
-            for member in interface.all("member")
-            if member.value("memberaddr")
-        ]
-        example = members[0] if members else "ADDRESS"
-        problems.error(
-            root.one("nodelist").where,
-            "no nodes are listed, so no valid name is found for the local host",
-            f"add nodelist {{ node {{ ring0_addr: {example} nodeid: 1 }} ... }}, with each key on its own"
-            " line and a node section for every node",
-        )
-
-
-def _note_ignored(root: Values, problems: Problems) -> None:
-    totem = root.one("totem")
+def _note_old_form(root: Values, problems: Problems) -> None:
+    """Warn about the keys that belong in a file without a nodelist."""
+    totem, logging = root.one("totem"), root.one("logging")
+    for section in totem.all("interface"):
+        if section.given("bindnetaddr"):
+            problems.warning(
+                section.where_of("bindnetaddr"),
+                "interface section bindnetaddr is used together with nodelist",
+                "the address in the nodelist is used: remove bindnetaddr",
+            )
+        if section.all("member"):
+            problems.warning(
+                section.all("member")[0].where, "member sections are ignored", "write a nodelist instead"
+            )
     if totem.given("nodeid"):
         problems.warning(
             totem.where_of("nodeid"),
             "nodeid in totem section is deprecated and ignored",
             "the nodeid from the nodelist, or one derived from the address, is used",
         )
-    old = [
-        info.key
-        for info in keys()
-        if info.section == "totem" and info.change == "ignored" and info.key != "nodeid"
-    ]
-    for key in old:
-        if totem.given(key):
-            problems.warning(
-                totem.where_of(key), f"totem.{key} is obsolete and has no effect", "remove it"
-            )
     for section in (root.one("timeout"), totem.one("timeout")):
         if section.written:
-            problems.warning(
-                section.where, "section timeout is obsolete", "move its keys to section totem"
-            )
-    logging = root.one("logging")
+            problems.warning(section.where, "section timeout is obsolete", "move its keys to section totem")
     if logging.given("logoutput"):
         problems.warning(
             logging.where_of("logoutput"),
             "logging.logoutput of openais has no effect",
             "write to_stderr, to_logfile and to_syslog",
         )
+
+
+def _note_ignored(root: Values, problems: Problems) -> None:
+    totem = root.one("totem")
+    for info in keys():
+        if info.section == "totem" and info.change == "ignored" and totem.given(info.key):
+            what = f"totem.{info.key} is obsolete and has no effect"
+            problems.warning(totem.where_of(info.key), what, "remove it")
 
 
 def _note_ipc(root: Values, problems: Problems) -> None:

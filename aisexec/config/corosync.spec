@@ -17,7 +17,7 @@ compatibility = text(default=None, change=ignored)
 
 # The Totem protocol: transport, encryption and timeouts.
 [totem]
-# Version of the file format. Must be 2.
+# Version of the file format. Must be 2. A file without a nodelist may omit it.
 version = u32(min=2, max=2, change=start)
 # Name of the cluster. With transport udp, the default multicast address is derived from it.
 cluster_name = text(default=None, change=start)
@@ -27,12 +27,12 @@ cluster_uuid = text(default=None, change=start)
 # the check.
 config_version = u64(default=0, change=reload)
 # Network transport: knet (one or several links), udpu (unicast to each node), udp (multicast or broadcast) or
-# iba (RDMA on InfiniBand or RoCE). rdma is another name for iba.
+# iba (RDMA on InfiniBand or RoCE). rdma is another name for iba. Without a nodelist, the default is udp.
 transport = choice('knet', 'udp', 'udpu', 'iba', 'rdma', default='knet', change=start)
 # Address family for resolving names. Default: ipv4 for transport udp, ipv4-6 for iba, otherwise ipv6-4.
 ip_version = choice('ipv4', 'ipv6', 'ipv4-6', 'ipv6-4', default=None, change=start)
-# Identifier of this node; replaced by nodelist.node.nodeid.
-nodeid = u32(default=None, change=ignored)
+# Identifier of this node in a file without a nodelist. Default: derived from its IPv4 address.
+nodeid = u32(default=None, change=start)
 # Clear the top bit of a nodeid that is derived from an IPv4 address.
 clear_node_high_bit = choice('yes', 'no', default='no', change=start)
 # Encrypt and authenticate cluster traffic. Sets the defaults crypto_cipher aes256 and crypto_hash sha256.
@@ -50,7 +50,8 @@ crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', defaul
 crypto_type = text(default=None, change=ignored)
 # Frame formats that corosync 1.x accepts.
 crypto_accept = text(default=None, change=ignored)
-# Path of the shared key. Default: COROSYNC_TOTEM_AUTHKEY_FILE, otherwise /etc/corosync/authkey.
+# Path of the shared key. Default: COROSYNC_TOTEM_AUTHKEY_FILE, otherwise /etc/corosync/authkey, or
+# /etc/ais/authkey if this file is in /etc/ais.
 keyfile = text(default=None, change=start, knet=reload)
 # The shared key itself, visible to anyone who can read this file. keyfile takes precedence.
 key = text(default=None, change=start, knet=reload)
@@ -142,7 +143,8 @@ knet_compression_level = i32(default=0, change=live, on=knet)
 linknumber = u8(default=None, change=start)
 # Name of linknumber in corosync 1.x and 2.x.
 ringnumber = u8(default=None, change=start)
-# Address of this node or of its network; the address in the nodelist overrides it.
+# Address of this node or of its network, in a file without a nodelist. There, this key, mcastaddr and
+# mcastport may also stand directly in section totem.
 bindnetaddr = text(default=None, change=start)
 # Send to the broadcast address instead of a multicast group.
 broadcast = choice('yes', 'no', default='no', change=start, on=udp)
@@ -166,11 +168,11 @@ knet_pong_count = u32(default=2, change=reload, on=knet)
 # IP protocol of the link.
 knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
 
-# Nodes of corosync 1.x and 2.x (now section nodelist).
+# A node of transport udpu, in a file without a nodelist.
 [[[[member]]]]
 [[[[[__many__]]]]]
 # Address of a node.
-memberaddr = texts(default=None, change=ignored)
+memberaddr = texts(default=None, change=reload, on=udpu)
 
 # Timeouts in OpenAIS syntax. Each sets the totem key of the same meaning.
 [[timeout]]
@@ -266,8 +268,8 @@ function_name = choice('on', 'off', default='off', change=live)
 blackbox = choice('on', 'off', default='on', change=start)
 # Size of the flight recorder. corosync always uses 8 MB.
 blackbox_size = u32(min=16384, max=67108864, default=1048576, unit=bytes, change=start)
-# Log destinations in OpenAIS: file, stderr, syslog.
-logoutput = texts(default=None, change=ignored)
+# A log destination in a file without a nodelist: file, stderr or syslog. Repeat the key for several.
+logoutput = texts(default=None, change=reload)
 
 # Logging settings for one subsystem.
 [[logger_subsys]]
@@ -315,9 +317,9 @@ ___many___ = text
 [quorum]
 # Quorum algorithm. Without this key the cluster has no quorum service.
 provider = choice('corosync_votequorum', default=None, change=start)
-# Total votes of the cluster. Overrides the sum of the votes in the nodelist.
+# Total votes of the cluster. Overrides the sum of the votes in the nodelist. Required without a nodelist.
 expected_votes = u32(default=None, unit=votes, change=live)
-# Votes of this node when there is no nodelist.
+# Votes of this node when there is no nodelist. Only 1 is accepted there.
 votes = u32(default=None, unit=votes, change=live)
 # Keep quorum with one of two nodes. Enables wait_for_all by default.
 two_node = u8(default=0, change=live)

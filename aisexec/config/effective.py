@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from aisexec.config.amf.dlm import check_dlm
 from aisexec.config.amf.fence import check_fence
@@ -14,7 +15,9 @@ from aisexec.config.logging_section import derive_logging
 from aisexec.config.machine import Machine
 from aisexec.config.model import Effective, Network, Node, System
 from aisexec.config.network import derive_network, network_of_links
+from aisexec.config.no_nodelist import has_nodelist, local_node, member_addresses, node_named
 from aisexec.config.nodes import ResolvedNode, find_local, resolve_nodes
+from aisexec.config.paths import key_path
 from aisexec.config.problems import Problem, Problems, Where
 from aisexec.config.quorum import check_expected_votes, derive_quorum
 from aisexec.config.rights import rights
@@ -43,12 +46,15 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     problems = Problems()
     root = loaded.values
     nodes = resolve_nodes(root, machine, problems)
-    local = _local_node(root, nodes, machine, problems)
+    is_listed = has_nodelist(root)
+    local = _local_node(root, nodes, machine, problems) if is_listed else local_node(root, machine, problems)
+    known = nodes if is_listed or local is None else [local]
+    machine = replace(machine, authkey_file=machine.authkey_file or key_path(loaded.path))
     # As in corosync, only nodes with an address count for the token timeout.
     timing = Timing(root, sum(1 for n in root.one("nodelist").all("node") if n.value("ring0_addr")))
     knet = root.one("totem").value("transport") == "knet"
     crypto = derive_crypto(root, nodes, machine, problems) if knet else None
-    security = None if knet else derive_security(root, nodes, machine, problems)
+    security = None if knet else derive_security(root, known, machine, problems)
     timing.check(problems)
     quorum = derive_quorum(root, nodes, local, problems)
     check_expected_votes(root, nodes, problems)
@@ -60,10 +66,13 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         network = network_of_links(links, nodes, local, machine)
     elif local is not None:
         network = replace(derive_network(root, nodes, local, machine, problems), security=security)
+        if not is_listed:
+            network = replace(network, member_addresses=member_addresses(root, local, machine, problems))
     listed = tuple(Node(n.nodeid, str(n.address), n.name, n.votes) for n in nodes)
     amf, here = NOTHING, local.nodeid if local is not None else 0
     if loaded.amf is not None:
-        amf = build_cluster(loaded.amf, listed, problems, machine, here)
+        unlisted = None if is_listed else partial(node_named, root)
+        amf = build_cluster(loaded.amf, listed, problems, machine, here, unlisted)
         check_dlm(root, quorum, amf, Where(loaded.amf.where.file), problems)
     if amf.groups:
         check_quorum(root, quorum, problems)
@@ -97,8 +106,6 @@ def _local_node(
     root: Values, nodes: list[ResolvedNode], machine: Machine, problems: Problems
 ) -> ResolvedNode | None:
     listed = root.one("nodelist").all("node")
-    if not listed:
-        return None  # reported by check_values
     position = find_local(listed, machine)
     if position is None and len(nodes) < len(listed):
         return None  # the local node may be one whose address was rejected

@@ -21,6 +21,7 @@ def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOpt
         rights=config.rights,
         addresses=config.network.members,
         unlisted=may_have_others(config),
+        learned={} if config.nodes else {config.network.nodeid: config.network.local_address},
         links=link_addresses(config.network.knet),
         crypto=None if config.network.knet is None else config.network.knet.crypto,
         authenticated=is_authenticated(config),

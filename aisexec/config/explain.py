@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.config.amf.protection import unprotected_services
-from aisexec.config.load import Loaded
+from aisexec.config.load import Loaded, file_paths
 from aisexec.config.model import Derived, Effective, Quorum
+from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.services.lease_length import SPARE, STOPPING, lease_length, takeover_time
@@ -23,6 +24,8 @@ def check_report(loaded: Loaded) -> str:
     """
     path, errors, warnings = loaded.path, len(loaded.errors), len(loaded.warnings)
     lines = [str(problem) for problem in loaded.problems.found]
+    if loaded.is_from_openais and loaded.readable:
+        lines.append(files_in_use(loaded))
     if errors:
         lines.append(f"{path}: {_count(errors, 'error')}, {_count(warnings, 'warning')}")
     elif warnings:
@@ -30,6 +33,12 @@ def check_report(loaded: Loaded) -> str:
     else:
         lines.append(f"{path}: can be used")
     return _printable("\n".join(lines) + "\n")
+
+
+def files_in_use(loaded: Loaded) -> str:
+    """Return a line that names the files of a configuration in /etc/ais, where few users would look."""
+    files = [path for name, path in file_paths(loaded.path).items() if name in loaded.texts]
+    return f"Using {' and '.join(files)}; the default key file is {key_path(loaded.path)}"
 
 
 def protection_report(loaded: Loaded, config: Effective) -> str:
@@ -123,6 +132,9 @@ def _quorum(quorum: Quorum) -> list[str]:
 
 
 def _nodes(config: Effective) -> list[str]:
+    if not config.nodes:
+        others = ", ".join(config.network.member_addresses) or "the multicast group"
+        return [f"No nodelist: this node sends to {others}, and learns the nodes from their frames"]
     lines = [f"{_count(len(config.nodes), 'node')} in the nodelist:"]
     width = max((len(str(node.nodeid)) for node in config.nodes), default=1)
     for node in config.nodes:
@@ -207,6 +219,8 @@ def _services(config: Effective) -> list[str]:
             *lines,
             "  takeover:  immediately; without quorum, services may run twice during a network partition",
         ]
+    if not config.nodes:
+        return [*lines, "  takeover:  without a nodelist, only after a shutdown, a fence or confirm-off"]
     return [
         *lines,
         f"  takeover:  {takeover_time(lease):.3f} s after a node is lost: its lease lasts token + consensus +"

@@ -150,8 +150,9 @@ def _admitted(admitted: UidGid) -> Iterator[Pair]:
 
 def _derived(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
     network = config.network
-    local = next(i for i, node in enumerate(config.nodes) if node.nodeid == network.nodeid)
-    yield "nodelist.local_node_pos", u32(local)
+    local = next((i for i, node in enumerate(config.nodes) if node.nodeid == network.nodeid), None)
+    if local is not None:
+        yield "nodelist.local_node_pos", u32(local)
     # it may come from the environment, and tools read it from cmap
     if config.system.state_dir != System().state_dir:
         yield "system.state_dir", text(config.system.state_dir)
@@ -164,7 +165,8 @@ def _derived(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
         yield from _runtime_keys(config, written)
         return
     link = "totem.interface.0"
-    yield f"{link}.bindnetaddr", written[f"nodelist.node.{local}.ring0_addr"]
+    if local is not None:
+        yield f"{link}.bindnetaddr", written[f"nodelist.node.{local}.ring0_addr"]
     if network.mcast_address:
         yield f"{link}.mcastaddr", written.get(f"{link}.mcastaddr", text(network.mcast_address))
         yield f"{link}.mcastport", u16(network.port)

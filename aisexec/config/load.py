@@ -13,14 +13,14 @@ from aisexec.config.checks import check_sections, check_values
 from aisexec.config.files import read_file
 from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
+from aisexec.config.old_form import translate
+from aisexec.config.paths import DEFAULT_PATH, config_path, is_in_openais_directory
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
-from aisexec.config.uidgid import UidGid, from_directory, from_sections
+from aisexec.config.uidgid import UidGid, admit_ais, from_directory, from_sections
 from aisexec.exit_codes import ExitCode
 from aisexec.services.options import AMF_CONF, COROSYNC_CONF
 
-DEFAULT_PATH = "/etc/corosync/corosync.conf"
-PATH_VARIABLES = ("COROSYNC_MAIN_CONFIG_FILE", "OPENAIS_MAIN_CONFIG_FILE")
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")
 """Parser module names of older versions that select the corosync.conf grammar."""
@@ -62,12 +62,10 @@ class Loaded:
     def warnings(self) -> list[Problem]:
         return self.problems.warnings
 
-
-def config_path(option: str | None = None, environ: Mapping[str, str] = os.environ) -> str:
-    """Return the path of the main file: the -c option, otherwise the environment, otherwise DEFAULT_PATH."""
-    if option is not None:
-        return option
-    return next((environ[name] for name in PATH_VARIABLES if environ.get(name)), DEFAULT_PATH)
+    @property
+    def is_from_openais(self) -> bool:
+        """True if the main file is in /etc/ais."""
+        return is_in_openais_directory(self.path)
 
 
 def file_paths(main_file: str, environ: Mapping[str, str] = os.environ) -> dict[str, str]:
@@ -108,14 +106,18 @@ def load(
         problems.found.extend(syntax.found)
         nothing, _ = validate(Section("", "", Where(file)))
         return Loaded(file, root, nothing, UidGid(), None, problems, readable=False)
+    reading = Problems()
+    translate(root, reading)
     values, wrong = validate(root)
     admitted = UidGid()
     amf = None
     if data is not None:
-        reading = Problems()
         reading.found.extend(wrong.found)
         from_sections(root, admitted, reading)
         from_directory(os.path.join(os.path.dirname(file) or ".", "uidgid.d"), admitted, reading)
+        if is_in_openais_directory(file):
+            admit_ais(admitted)
+            from_directory(os.path.join(os.path.dirname(DEFAULT_PATH), "uidgid.d"), admitted, reading)
         problems.found.extend(_early(problem) for problem in reading.found)
         check_sections(root, problems)
         check_values(values, problems)

@@ -8,6 +8,7 @@ import pwd
 import re
 import stat
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from aisexec.config.files import read_file
@@ -40,6 +41,14 @@ def from_sections(root: Section, admitted: UidGid, problems: Problems) -> None:
                 _add(item.text, "user", _user_id, item.where, admitted.uids, problems)
             elif item.key == "gid":
                 _add(item.text, "group", _group_id, item.where, admitted.gids, problems)
+
+
+def admit_ais(admitted: UidGid) -> None:
+    """Add the user and the group `ais`, as OpenAIS did. Either may be missing."""
+    with suppress(KeyError):
+        admitted.uids.add(_user_id("ais"))
+    with suppress(KeyError):
+        admitted.gids.add(_group_id("ais"))
 
 
 def from_directory(directory: str, admitted: UidGid, problems: Problems) -> None:

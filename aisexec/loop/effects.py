@@ -11,6 +11,7 @@ from aisexec.net.base import LinkChange, Transport
 from aisexec.node.effects import (
     ExecutiveEffect,
     LoggingKeysChanged,
+    NodesLearned,
     ReadConfiguration,
     Reconfigured,
     ReopenLogs,
@@ -79,6 +80,8 @@ class HostEffects:
                 self._log_problem("VOTEQ", LOG_WARNING, around.store_expected_votes(votes))
             case InterfaceCheck():
                 self._check_interface()
+            case NodesLearned(addresses):
+                self._transport.learn(addresses)
             case PathCheck(nodeid, suspected):
                 self._transport.check_path(nodeid, suspected=suspected)
             case ReadConfiguration() | Reconfigured() | TotemKeysChanged() | LoggingKeysChanged():

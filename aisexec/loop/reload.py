@@ -264,6 +264,9 @@ def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]
             f"{where}: this node's nodeid has changed from {old.nodeid} to {new.nodeid};"
             " restart the daemon to change it"
         )
+    if bool(new.members) != bool(old.members):
+        what = "added" if new.members else "removed"
+        wrong.append(f"{where}: the nodelist has been {what}; restart the daemon to change that")
     if old.knet is not None:
         return wrong if new.knet is None else wrong + _moved_links(old.knet, new.knet, loaded)
     sections = {node.value("nodeid"): node for node in loaded.values.one("nodelist").all("node")}

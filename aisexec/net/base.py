@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -92,6 +92,10 @@ class Transport(FrameTransport, ABC):
     @abstractmethod
     def check(self) -> LinkChange:
         """Check the network interface, and restore the socket settings that were lost while it was down."""
+
+    def learn(self, addresses: Mapping[int, str]) -> None:
+        """Use these addresses, by node id, in place of a nodelist. Only udp and udpu run without one."""
+        raise NotImplementedError
 
     def check_path(self, nodeid: int, *, suspected: bool = False) -> None:
         """Probe the path MTU to a node that does not get long frames, and log the result with advice.

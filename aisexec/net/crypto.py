@@ -47,6 +47,7 @@ from aisexec.net.sealed_frame import (
     Purpose,
     SealedHeader,
 )
+from aisexec.totem.limits import LEARNED_NODES_MAX
 from aisexec_ipc.ratelimit import RateLimit
 
 
@@ -58,7 +59,7 @@ class Verdict(Enum):
     ALGORITHM = "algorithm"
     """The datagram is sealed with a different algorithm from this node's."""
     UNKNOWN_NODE = "stranger"
-    """The sender's nodeid is not in the nodelist."""
+    """The sender's nodeid is not in the nodelist, or there is none and the limit of sessions is reached."""
     REFLECTED = "reflected"
     """The sender's nodeid is this node's own."""
     MISDIRECTED = "misdirected"
@@ -80,7 +81,7 @@ class Verdict(Enum):
 
 
 class _Peer:
-    """The session state of another node in the nodelist."""
+    """The session state of another node."""
 
     __slots__ = ("closed", "generation", "keys", "window")
 
@@ -107,8 +108,9 @@ _PERIODS_VALID: Final = 2
 class Sealer:
     """Seals the frames that this node sends and opens those that it receives.
 
-    `members` are the nodeids in the nodelist. `draw` returns random bytes, like os.urandom. `proven` is
-    called with the nodeid of each newly verified session and whether it replaces an earlier one.
+    `members` are the nodeids in the nodelist. Without any, every node that completes the handshake is
+    admitted. `draw` returns random bytes, like os.urandom. `proven` is called with the nodeid of each newly
+    verified session and whether it replaces an earlier one.
     """
 
     def __init__(
@@ -142,10 +144,9 @@ class Sealer:
 
     def set_members(self, members: Iterable[int]) -> None:
         """Apply a new nodelist, keeping the sessions of the nodes that remain."""
-        known = self._peers
-        self._peers = {
-            member: known.get(member) or _Peer() for member in members if member != self.nodeid
-        }
+        known, listed = self._peers, list(members)
+        self._admits_any = not listed
+        self._peers = {one: known.get(one) or _Peer() for one in listed or known if one != self.nodeid}
         self._renew_fast_path()
 
     # Sending.
@@ -187,7 +188,11 @@ class Sealer:
             return Verdict.ALGORITHM
         peer = self._peers.get(sender)
         if peer is None:
-            return Verdict.REFLECTED if sender == self.nodeid else Verdict.UNKNOWN_NODE
+            if sender == self.nodeid:
+                return Verdict.REFLECTED
+            if not self._admits_any or sender == TO_ALL or len(self._peers) >= LEARNED_NODES_MAX:
+                return Verdict.UNKNOWN_NODE
+            peer = _Peer()  # `_prove` keeps it, so a sender without the key leaves no state
         if target not in (TO_ALL, self.nodeid):
             return Verdict.MISDIRECTED
         keys = peer.keys
@@ -276,6 +281,7 @@ class Sealer:
         before = peer.keys
         keys.cipher(Purpose.FRAME, head.counter)  # derive it now, so that a flood cannot block it
         peer.keys = keys
+        self._peers[head.sender] = peer
         peer.window = ReplayWindow(head.counter, now)
         peer.generation += 1
         self._renew_fast_path()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import socket
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -13,7 +14,7 @@ import gevent
 
 from aisexec.exit_codes import ExitCode
 from aisexec.net._datagrams import Datagrams, Source, send
-from aisexec.net.addresses import SockAddr, from_raw, is_link_local, raw, show, sockaddr
+from aisexec.net.addresses import SockAddr, canonical, from_raw, is_link_local, raw, show, sockaddr
 from aisexec.net.base import LinkChange, Log, NetError
 from aisexec.net.hints import (
     FIREWALL,
@@ -59,8 +60,12 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
         self.nodeid = settings.nodeid
         if self._security is not None:
             self.sealing = self._security.batches
+            self._security.reply_to_address = self._send_to_address
+        self._learned: Mapping[int, str] = {}
         self._link: Interface | None = None
         self._peers: dict[int, Peer] = {}
+        self._scope = 0
+        """The interface index for link-local addresses."""
         self._sockets: list[socket.socket] = []
         self._watchers: list[Any] = []
 
@@ -114,25 +119,35 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
         elif not link.up:
             self._log(LOG_WARNING, f"Interface {link.name} is down; this node is isolated until it is up.")
         self._link = link
-        self._find_peers(link)
+        self._scope = link.number
+        self._find_peers()
         return self._open_sockets(link)
 
-    def _find_peers(self, link: Interface) -> None:
+    def _find_peers(self) -> None:
         s = self.settings
+        known = s.members or self._learned
+        # Until a member's node id is learned, a negative number stands for it, so that it gets the JOINs.
+        unknown = (address for address in s.member_addresses if canonical(address) not in known.values())
         self._peers = {
-            nodeid: Peer.at(f"node {nodeid}", sockaddr(address, s.port, link.number))
-            for nodeid, address in s.members.items()
+            nodeid: self._peer_at(f"node {nodeid}" if nodeid > 0 else "a member", address)
+            for nodeid, address in (*known.items(), *zip(itertools.count(-1, -1), unknown))
             if nodeid != s.nodeid
         }
         self.addresses = {nodeid: peer.raw for nodeid, peer in self._peers.items()}
         self.orders.clear()
 
+    def _peer_at(self, name: str, address: str) -> Peer:
+        return Peer.at(name, sockaddr(address, self.settings.port, self._scope))
+
+    def learn(self, addresses: Mapping[int, str]) -> None:
+        self._learned = addresses
+        self._on_nodelist_changed()
+
     def _on_nodelist_changed(self) -> None:
         for source in (self.tokens, self.messages):
             if source is not None:
                 source.names.clear()  # accepted senders must be checked again
-        if self._link is not None:
-            self._find_peers(self._link)
+        self._find_peers()
 
     def _socket(self) -> socket.socket:
         made = datagram_socket(self._family, self.settings.dscp << 2)
@@ -226,7 +241,13 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
     # Sending
 
     def send_slow_path(self, datagrams: list[bytes], address: bytes) -> None:
-        peer = next(peer for peer in self._destinations() if peer.raw == address)
+        self._send_to_peer(datagrams, next(peer for peer in self._destinations() if peer.raw == address))
+
+    def _send_to_address(self, address: str, datagram: bytes) -> None:
+        if self._sockets:
+            self._send_to_peer([datagram], self._peer_at("a new node", address))
+
+    def _send_to_peer(self, datagrams: list[bytes], peer: Peer) -> None:
         stats, fd, start = self.stats, self.sender, 0
         in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(peer.raw, self._clock)
         while start < len(datagrams):
@@ -272,7 +293,7 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
         if peer is None:
             self._unknown_node(nodeid, 1)
         elif self._sockets:
-            self.send_slow_path([datagram], peer.raw)
+            self._send_to_peer([datagram], peer)
 
     # Watching the interface
 

@@ -7,6 +7,7 @@ from aisexec.net.crypto_models import ALGORITHMS
 from aisexec.net.sealed_frame import HEADER, MAGIC, VERSION
 from aisexec.net.settings import NetworkSettings, Security
 from aisexec.totem.foreign import name_format
+from aisexec.totem.limits import LEARNED_NODES_MAX
 
 _NAMES: dict[int, str] = {algorithm: name for name, algorithm in ALGORITHMS.items()}
 
@@ -42,6 +43,11 @@ def refusal(
         return (
             f"Incoming packet from {sender} has different crypto type ({other}), this node uses"
             f" {security.algorithm}: configure the same crypto_cipher and crypto_hash on all nodes. Ignoring."
+        )
+    if verdict is Verdict.UNKNOWN_NODE and not settings.members:
+        return (
+            f"Received a frame from {sender} that claims to be from node {head.sender}: the id is invalid, or"
+            f" {LEARNED_NODES_MAX} other nodes have been authenticated since the daemon started. Ignoring."
         )
     if verdict is Verdict.UNKNOWN_NODE:
         return (

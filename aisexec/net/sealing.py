@@ -41,6 +41,8 @@ class Sealing:
         """The batch interface for the transport. Set `reply` before using it."""
         self.reply: Callable[[int, bytes], None] = lambda nodeid, datagram: None
         """The function that sends an already sealed datagram to a node."""
+        self.reply_to_address: Callable[[str, bytes], None] = lambda address, datagram: None
+        """The same for an address. Without a nodelist, addresses are learned only after the handshake."""
         self._announce(maker)
 
     def _announce(self, maker: CipherMaker) -> None:
@@ -64,7 +66,7 @@ class Sealing:
         frame = self._sealer.open(datagram, now)
         if not isinstance(frame, bytes):
             self._refused(frame, datagram, sender)
-        self._send_replies()
+        self._send_replies(None if self._settings.members else sender)
         return frame if isinstance(frame, bytes) else None
 
     def _challenge_silent(self, now: float) -> float:
@@ -72,11 +74,14 @@ class Sealing:
         self._send_replies()
         return next_time
 
-    def _send_replies(self) -> None:
+    def _send_replies(self, address: str | None = None) -> None:
         replies, self._sealer.replies = self._sealer.replies, []
         self._stats.handshakes_sent += len(replies)
         for nodeid, datagram in replies:
-            self.reply(nodeid, datagram)
+            if address is None:
+                self.reply(nodeid, datagram)
+            else:
+                self.reply_to_address(address, datagram)
 
     def _refused(self, verdict: Verdict, datagram: bytes, sender: str) -> None:
         self._stats.refused[verdict.value] += 1

@@ -38,7 +38,11 @@ class NetworkSettings:
     broadcast: bool = False
     """Whether to send to 255.255.255.255 instead of a multicast group (udp over IPv4 only)."""
     members: dict[int, str] = field(default_factory=dict)
-    """The address of every node, this one included, by nodeid and in nodelist order."""
+    """The address of every node, this one included, by nodeid and in nodelist order. Empty without a
+    nodelist: `Transport.learn` then gives the addresses.
+    """
+    member_addresses: tuple[str, ...] = ()
+    """The other nodes' addresses for udpu without a nodelist. Their node ids are learned."""
     block_unlisted_ips: bool = True
     """Whether to drop datagrams from addresses outside the nodelist (udpu only)."""
     dscp: int = 0

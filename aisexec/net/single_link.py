@@ -95,11 +95,14 @@ class SingleLinkTransport(Transport):
                 gevent.sleep(BIND_PAUSE * attempt)
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """Apply a new nodelist and block_unlisted_ips. No other setting can change at run time."""
+        """Apply new nodes and block_unlisted_ips. No other setting can change at run time."""
         assert isinstance(settings, NetworkSettings)
         before, members = self.settings.members, settings.members
         self.settings = replace(
-            self.settings, members=members, block_unlisted_ips=settings.block_unlisted_ips
+            self.settings,
+            members=members,
+            member_addresses=settings.member_addresses,
+            block_unlisted_ips=settings.block_unlisted_ips,
         )
         if self._security is not None:
             self._security.reconfigure(self.settings)
@@ -145,13 +148,13 @@ class SingleLinkTransport(Transport):
 
     def _unknown_node(self, nodeid: int, count: int) -> None:
         self.stats.unknown_nodes += count
-        self._reports.report(
-            "unknown node",
-            str(nodeid),
-            LOG_WARNING,
-            f"Cannot send the token to node {nodeid}: it is in the ring but not in the nodelist of this"
-            " node. Give all nodes the same nodelist.",
+        why = (
+            "it is in the ring but not in the nodelist of this node. Give all nodes the same nodelist."
+            if self.settings.members
+            else "other nodes hear it, but none of its frames has reached this node. Check the network."
         )
+        text = f"Cannot send the token to node {nodeid}: {why}"
+        self._reports.report("unknown node", str(nodeid), LOG_WARNING, text)
 
     def _queue_own(self, frames: list[bytes]) -> None:
         room = OWN_FRAMES_MAX - len(self.own_frames)

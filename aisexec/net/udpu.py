@@ -28,7 +28,7 @@ class UdpuTransport(DatagramTransport):
         self, settings: NetworkSettings, log: Log, clock: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(settings, log, clock)
-        self._listed = frozenset(canonical(address) for address in settings.members.values())
+        self._listed = frozenset(map(canonical, _addresses(settings)))
 
     def _open_sockets(self, link: Interface) -> list[socket.socket]:
         s = self.settings
@@ -37,7 +37,7 @@ class UdpuTransport(DatagramTransport):
         set_priority(made, self._log)
         set_send_buffer(made, UDPU_BUFFER_SIZE, "UDPU", self._log)
         set_receive_buffer(made, UDPU_BUFFER_SIZE, "UDPU", self._log)
-        for address in s.members.values():
+        for address in _addresses(s):
             self._log(LOG_NOTICE, f"adding new UDPU member {{{address}}}")
         self.sender = made.fileno()
         self._reads_tokens(made, self._is_listed)
@@ -45,7 +45,7 @@ class UdpuTransport(DatagramTransport):
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
         failures = super().reconfigure(settings)
-        self._listed = frozenset(canonical(address) for address in self.settings.members.values())
+        self._listed = frozenset(map(canonical, _addresses(self.settings)))
         return failures
 
     def _is_listed(self, sender: tuple[str, int]) -> bool:
@@ -56,7 +56,12 @@ class UdpuTransport(DatagramTransport):
         return False
 
     def _unlisted(self, sender: str) -> str:
+        where = "the nodelist" if self.settings.members else "the member sections"
         return (
-            f"Packet rejected from {sender}: the address is not in the nodelist. If it is a node of this"
-            " cluster, add it to the nodelist of all nodes; otherwise it should not use this port."
+            f"Packet rejected from {sender}: the address is not in {where}. If it is a node of this"
+            f" cluster, add it to {where} of all nodes; otherwise it should not use this port."
         )
+
+
+def _addresses(settings: NetworkSettings) -> list[str]:
+    return [*settings.members.values(), *settings.member_addresses]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from aisexec.journal.steps import Step
@@ -75,6 +76,12 @@ class Reconfigured(NamedTuple):
     world: object
 
 
+class NodesLearned(NamedTuple):
+    """Send to the nodes at these addresses from now on. Only a node without a nodelist has this effect."""
+
+    addresses: Mapping[int, str]
+
+
 class TotemKeysChanged(NamedTuple):
     """A client has set `totem.*` keys in cmap. The driver must call `change_settings`."""
 
@@ -101,6 +108,7 @@ ExecutiveEffect = (
     | WriteJournal
     | ReadConfiguration
     | Reconfigured
+    | NodesLearned
     | TotemKeysChanged
     | LoggingKeysChanged
     | ReopenLogs

@@ -22,7 +22,7 @@ from aisexec.limits import (
     QUEUE_CRITICAL_PERCENT,
     QUEUE_RELAXED_PERCENT,
 )
-from aisexec.node import outdated
+from aisexec.node import learning, outdated
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
@@ -36,6 +36,7 @@ from aisexec.node.effects import (
     Events,
     ExecutiveEffect,
     LoggingKeysChanged,
+    NodesLearned,
     ReadConfiguration,
     Reconfigured,
     Respond,
@@ -149,6 +150,8 @@ class Executive(NodeState):
         self.totem.set_sink(self.dispatch)
         self.core.take_loopback = self.dispatch.take_loopback
         self.totem.core.on_ring_lost = self._on_ring_lost
+        if options.learns_nodes:
+            self.core.on_join_from = self._on_join_from
         self._traffic.publish(
             self.map,
             self.services.values(),
@@ -363,7 +366,7 @@ class Executive(NodeState):
     def reconfigure(self, new: Reconfiguration) -> None:
         """Implements `Context.reconfigure`."""
         old, quorum = self.options, self.options.quorum.reloaded(new.options.quorum)
-        self.options = replace(new.options, votequorum=old.votequorum, quorum=quorum)
+        self.options = replace(new.options, votequorum=old.votequorum, quorum=quorum, learned=old.learned)
         try:
             self.map.set("config.totemconfig_reload_in_progress", u8(1))
             self.map.set("config.reload_in_progress", u8(1))
@@ -580,10 +583,18 @@ class Executive(NodeState):
             self.held = []
             self.multicasts.batch = None
         self._member_keys.changed(change.left, change.joined)
+        for line in learning.membership_lines(change, self.options.learned):
+            self.emit(line)
         self._offers.on_configuration(change.ring_id.seq)
         for service in self.services.values():
             service.on_configuration(change)
         self.sync.configuration(change)
+
+    def _on_join_from(self, nodeid: int, address: str) -> None:
+        if self.options.learned.get(nodeid) != address:
+            learned = learning.with_sender(self.options.learned, self.nodeid, nodeid, address)
+            self.options = replace(self.options, learned=learned)
+            self.emit(NodesLearned(learned))
 
     def _on_ring_lost(self) -> None:
         for service in self.services.values():

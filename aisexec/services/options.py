@@ -50,6 +50,8 @@ class ExecutiveOptions:
     """The numeric address of each node by node id, in nodelist order."""
     unlisted: bool = False
     """True if there is no nodelist, so that nodes missing from `addresses` may join."""
+    learned: Mapping[int, str] = field(default_factory=dict)
+    """Without a nodelist, this node's address and those that it has learned, by node id. Otherwise empty."""
     links: Mapping[int, Mapping[int, str]] = field(default_factory=dict)
     """The addresses of redundant links, by node id and then link number."""
     crypto: object = None
@@ -70,11 +72,21 @@ class ExecutiveOptions:
     amf: Cluster = NOTHING
     """The services and nodes that amf.conf defines. `Context.options` has the definitions in use instead."""
 
+    @property
+    def learns_nodes(self) -> bool:
+        """True if the file has no nodelist."""
+        return bool(self.learned)
+
+    def address_of(self, nodeid: int) -> str | None:
+        """Return a node's first address, or None if it is neither in the nodelist nor learned."""
+        return self.addresses.get(nodeid) or self.learned.get(nodeid)
+
     def addresses_of(self, nodeid: int) -> Mapping[int, str]:
-        """Return a node's addresses by link number; empty if it is not in the nodelist."""
+        """Return a node's addresses by link number; empty if it is neither in the nodelist nor learned."""
         if nodeid in self.links:
             return self.links[nodeid]
-        return {0: self.addresses[nodeid]} if nodeid in self.addresses else {}
+        address = self.address_of(nodeid)
+        return {} if address is None else {0: address}
 
 
 class Setting(NamedTuple):

@@ -128,6 +128,8 @@ class Core(CoreState):
         self.leavers: set[int] = set()
         self.failed_to_recv = False
         self.on_ring_lost: Callable[[], None] = lambda: None
+        self.on_join_from: Callable[[int, str], None] = lambda nodeid, sender: None
+        """Called with each other node's JOIN before it counts. It may raise FrameError to drop the JOIN."""
         """Called on the transition from OPERATIONAL to GATHER. It must not call back into the protocol."""
 
     def _init_queues(self) -> None:

@@ -156,3 +156,6 @@ RETRANSMIT_REPORT_INTERVAL: Final = 10.0
 
 RETRANSMIT_REPORT_SEQS_MAX: Final = 256
 """The maximum number of distinct messages that a retransmission report counts."""
+
+LEARNED_NODES_MAX: Final = 1024
+"""The most nodes whose addresses and sessions a node without a nodelist keeps. Further nodes cannot join."""

@@ -345,6 +345,8 @@ def _on_join(core: Core, frame: bytes, sender: str) -> None:
     if join.system_from == core.me and sender != OURSELVES:
         raise FrameError("duplicate nodeid", f"join with our own nodeid {core.me}; nodeids must be unique")
     _check_ring_seq(core, join.ring_seq)
+    if join.system_from != core.me:
+        core.on_join_from(join.system_from, sender)
     if not dispatch(core, Input.JOIN):
         return
     core.stats.memb_join_rx += 1

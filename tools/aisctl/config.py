@@ -12,7 +12,8 @@ import click
 from aisexec.checking import read_configuration
 from aisexec.config import Loaded
 from aisexec.config.limits import FILE_SIZE_MAX
-from aisexec.config.load import as_text, config_path, file_paths
+from aisexec.config.load import as_text, file_paths
+from aisexec.config.paths import config_path
 from aisexec.services.distribution.messages import Outcome, Result, State
 from aisexec.services.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
 from libais import errors

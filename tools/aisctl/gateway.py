@@ -14,7 +14,7 @@ from typing import Final
 import click
 
 from aisexec.config.gateway import read_gateway
-from aisexec.config.load import config_path
+from aisexec.config.paths import config_path
 from aisexec.config.problems import Problems
 
 from ..gateway import certificates

@@ -10,7 +10,7 @@ from typing import Final
 import click
 
 from aisexec.config import Effective, effective, load, this_machine
-from aisexec.config.load import config_path
+from aisexec.config.paths import config_path
 from aisexec.host import config_files
 from aisexec.keygen import DEFAULT_SIZE
 from aisexec.net.interfaces import interface_addresses

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import click
 
 from aisexec.config.machine import KEY_VARIABLES
-from aisexec.keygen import DEFAULT_KEYFILE
+from aisexec.config.paths import config_path, key_path
 
 NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", re.ASCII)
 """The names of nodes, hosts and clusters that need no quoting in a configuration file or a shell."""
@@ -55,7 +55,8 @@ def _is_address(text: str) -> bool:
 
 def default_key_path() -> str:
     """Return the key file that the daemon reads if corosync.conf names none."""
-    return next((os.environ[name] for name in KEY_VARIABLES if os.environ.get(name)), DEFAULT_KEYFILE)
+    named = (os.environ[name] for name in KEY_VARIABLES if os.environ.get(name))
+    return next(named, key_path(config_path()))
 
 
 def copy_commands(paths: Sequence[str], node: NewNode) -> list[str]:

@@ -23,7 +23,7 @@ from typing import Final
 import gevent
 
 from aisexec.config.gateway import Gateway, read_gateway
-from aisexec.config.load import DEFAULT_PATH, config_path
+from aisexec.config.paths import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
 

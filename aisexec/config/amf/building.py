@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Final, TypedDict
 
@@ -27,10 +27,18 @@ class Builder:
     """Collects the groups, units and service instances that the blocks of amf.conf define."""
 
     def __init__(
-        self, listed: Sequence[ListedNode], problems: Problems, machine: Machine = ANY_MACHINE, here: int = 0
+        self,
+        listed: Sequence[ListedNode],
+        problems: Problems,
+        machine: Machine = ANY_MACHINE,
+        here: int = 0,
+        unlisted: Callable[[str], ListedNode | None] | None = None,
     ) -> None:
-        """`listed` is the nodelist, and `here` is the node id of `machine`."""
+        """`listed` is the nodelist, and `here` is the node id of `machine`. Without a nodelist, `unlisted`
+        returns the node that a name stands for.
+        """
         self._listed = listed
+        self._unlisted = unlisted
         self.problems = problems
         self.machine = machine
         self.here = here
@@ -54,9 +62,25 @@ class Builder:
             if name in (node.name, node.address, str(node.nodeid)):
                 found = Node(node.name or node.address, node.nodeid)
                 return self.nodes.setdefault(found.name, found)
+        if self._unlisted is not None:
+            return self._unlisted_node(self._unlisted(name), name, where)
         known = [node.name or node.address for node in self._listed]
         self.problems.error(where, f"there is no node {name!r} in the nodelist", suggest(name, known))
         return None
+
+    def _unlisted_node(self, node: ListedNode | None, name: str, where: Where) -> Node | None:
+        if node is None:
+            write = "write its node id, or its IPv4 address if corosync.conf sets no nodeid"
+            self.problems.error(where, f"without a nodelist, {name!r} names no node", write)
+            return None
+        same = (one for one in self.nodes.values() if one.nodeid == node.nodeid)
+        found = next(same, Node(node.name or node.address, node.nodeid))
+        return self.nodes.setdefault(found.name, found)
+
+    @property
+    def has_nodelist(self) -> bool:
+        """False if the nodes find each other, so that amf.conf has to name those that it uses."""
+        return self._unlisted is None
 
     def every_node(self) -> list[Node]:
         """Return all nodes of the nodelist, and add them to the model."""

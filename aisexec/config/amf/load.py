@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.config.amf.grammar import Block
 from aisexec.config.files import read_file
@@ -54,10 +54,15 @@ def check_quorum(root: Values, quorum: Quorum, problems: Problems) -> None:
 
 
 def build_cluster(
-    root: Block, nodes: Sequence[Node], problems: Problems, machine: Machine | None = None, here: int = 0
+    root: Block,
+    nodes: Sequence[Node],
+    problems: Problems,
+    machine: Machine | None = None,
+    here: int = 0,
+    unlisted: Callable[[str], Node | None] | None = None,
 ) -> Cluster:
     """Build the AMF model for these nodes, where `machine` is node `here`. Return NOTHING if there are
-    errors.
+    errors. Without a nodelist, `unlisted` returns the node that a name stands for.
 
     The parsers are imported late, because most nodes have no amf.conf.
     """
@@ -72,7 +77,7 @@ def build_cluster(
     if not root.items and not root.blocks and not problems.errors:
         what, write = "this file defines no service", "write 'service NAME {', or remove the file"
         problems.warning(root.where, what, write)
-    builder = Builder(nodes, problems, machine or Machine(), here)
+    builder = Builder(nodes, problems, machine or Machine(), here, unlisted)
     builder.alerts = alerts_of(root, builder)
     for item in (item for item in root.items if not is_alert_line(item)):
         problems.error(item.where, f"{item.key!r} is outside any block", "write 'service NAME {' above it")

@@ -19,6 +19,7 @@ from aisexec.config.amf.node_checks import node_checks_of
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, with_placement
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
+from aisexec.config.problems import Where
 from aisexec.services.amf.model import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
 
 SERVICE_KEYS: Final = (
@@ -36,7 +37,7 @@ def add_service(block: Block, builder: Builder) -> None:
     dn = f"safApp={name}"
     if not builder.is_new(dn, block.where):
         return
-    nodes = _nodes(items.get("nodes"), builder)
+    nodes = _nodes(items.get("nodes"), block.where, builder)
     copies = _copies(items.get("copies"), builder)
     is_here = any(node.nodeid == builder.here for node in nodes)
     steps = _components(block, builder, is_here=is_here)
@@ -110,8 +111,11 @@ def _items(block: Block, builder: Builder) -> dict[str, Item]:
     return found
 
 
-def _nodes(item: Item | None, builder: Builder) -> list[Node]:
+def _nodes(item: Item | None, where: Where, builder: Builder) -> list[Node]:
     if item is None:
+        if not builder.has_nodelist:
+            what = "without a nodelist, a service must name its nodes"
+            builder.problems.error(where, what, "write 'nodes = ADDRESS ADDRESS' with their addresses or ids")
         return builder.every_node()
     found = [builder.node(name, item.where) for name in item.value.replace(",", " ").split()]
     nodes = [node for node in found if node is not None]

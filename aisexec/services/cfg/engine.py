@@ -118,7 +118,7 @@ class Cfg(Service):
             status = ring_status(self.context.links, self.context.nodeid)
             self.context.respond(client.id, pack_ring_status(status))
             return
-        address = self.context.options.addresses.get(self.context.nodeid)
+        address = self.context.options.address_of(self.context.nodeid)
         links = () if address is None else (Interface(f"0 {address}".encode(), b"OK"),)
         self.context.respond(client.id, pack_ring_status(links))
 
@@ -135,7 +135,7 @@ class Cfg(Service):
             context.respond(client.id, node_status(context.links, nodeid))
             return
         reachable = int(context.reaches(nodeid))
-        address = context.options.addresses.get(nodeid)
+        address = context.options.address_of(nodeid)
         links: tuple[LinkStatus, ...] = ()
         if address is not None:
             up = int(context.link_up)

@@ -85,7 +85,7 @@ class Clm(Service):
     def _described(self, nodeid: int) -> ClmNode:
         """Return a node's description according to the local configuration."""
         options = self.context.options
-        address = options.addresses.get(nodeid, "").encode()[:ADDRESS_MAX]
+        address = (options.address_of(nodeid) or "").encode()[:ADDRESS_MAX]
         own_name = self.context.host_name if nodeid == self.context.nodeid else ""
         name = (options.names.get(nodeid) or own_name).encode()[:NAME_MAX] or address
         return NO_NODE._replace(

@@ -7,6 +7,7 @@ from collections.abc import Set
 from aisexec.services.lease_length import takeover_time
 from aisexec.services.ledger import failed_stops
 from aisexec.services.ledger.messages import (
+    UNLISTED,
     Record,
     Use,
 )
@@ -63,6 +64,8 @@ class Explanations(ReleaseRules):
                 return f"the watchdog to reset {name}, in {seconds:.1f} s"
             advice = f"if it is powered off, run: aisctl node confirm-off {name}"
             return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
+        if nodeid == UNLISTED:
+            return "all nodes that expected_votes counts to join once, or for a reload with a lower value"
         may_fence = self.fencing.config.is_configured and nodeid not in self.memory.cut_off
         if may_fence and not self._policy.is_in_maintenance(nodeid):
             return self.fencing.progress(nodeid) or f"fencing of {name}"

@@ -45,6 +45,8 @@ class ReleaseRules(LedgerState):
         return self.context.now >= deadline and not self._needs_proof(nodeid, use)
 
     def _needs_proof(self, nodeid: int, use: Use, *, will_reset: bool = False) -> bool:
+        if self.context.options.learns_nodes:
+            return True  # the members cannot know which nodes exist, or what their files say
         if nodeid == UNLISTED:
             return False
         record = self._leases.records.get(nodeid, Record())

@@ -205,11 +205,14 @@ class LedgerState(Service):
 
     def name_of(self, nodeid: int) -> str:
         """Return a node's name, even if a reload has removed it from the nodelist."""
-        return "unlisted nodes" if nodeid == UNLISTED else self._names.get(nodeid) or str(nodeid)
+        if nodeid == UNLISTED:
+            return "unlisted nodes"
+        return self._names.get(nodeid) or self.context.options.learned.get(nodeid) or str(nodeid)
 
     def find_node(self, name: str) -> int | None:
         """Return the id of the node with this name or id, if it is in the nodelist or is still awaited."""
-        nodes = {*self.context.options.addresses, *self.memory.deadlines} - {UNLISTED}
+        options = self.context.options
+        nodes = {*options.addresses, *options.learned, *self.memory.deadlines} - {UNLISTED}
         return next((nodeid for nodeid in sorted(nodes) if name in (self.name_of(nodeid), str(nodeid))), None)
 
     def lost_at(self, nodeid: int) -> float | None:

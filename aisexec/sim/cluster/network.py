@@ -151,7 +151,7 @@ class Network(Agenda):
         if target == source:
             at = self.now + self.profile.latency
             self.push(at, self.nodes[target].arrive, (frame, self.names[source]))
-        elif target in self.nodes:
+        elif target in self.nodes and self.nodes[source].has_address_of(target):
             self._transmit(source, target, frame)
 
     def broadcast(self, source: int, frame: bytes) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -11,7 +11,7 @@ from typing import cast
 from aisexec import icmap
 from aisexec.diagnostics._timing import Timing
 from aisexec.icmap import u32
-from aisexec.node.effects import ReadConfiguration, Shutdown, WriteJournal
+from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.durable.engine import Durable
 from aisexec.services.links import Links
@@ -93,7 +93,8 @@ class Node:
         self.file: Settings | None = settings
         """The settings in the node's configuration file, or None if the file is invalid."""
         self._planned = self._usual = settings
-        self.options = options
+        self.options = replace(options, learned={nodeid: f"node{nodeid}"}) if options.unlisted else options
+        self._learned: Mapping[int, str] = {}
         self.config_files = ConfigFiles()
         self.is_corosync = False
         self.missing_services: frozenset[int] = frozenset()
@@ -172,6 +173,7 @@ class Node:
         self.incarnation = (self.nodeid, self.incarnation[1] + 1)
         self.up, self.paused, self.powered = True, False, True
         self.leaving = self._starts_again = False
+        self._learned = {}
         self.clients.on_node_start()
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
@@ -235,6 +237,10 @@ class Node:
     def _token_left(self, waited: float) -> None:
         if not self.paused:
             self._token_watch.left(waited)
+
+    def has_address_of(self, nodeid: int) -> bool:
+        """Return True if the transport can send to a node: it is in the nodelist, or has been learned."""
+        return not self.options.unlisted or self._learned.get(nodeid) == f"node{nodeid}"
 
     def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
         """Unwrap received datagrams into frames. Subclasses authenticate or reassemble them."""
@@ -484,6 +490,8 @@ class Node:
             case ReadConfiguration(serial, task):
                 read = partial(self._on_configuration_read, serial, task)
                 self.later(READING_TIME, lambda: self.process.do(read))
+            case NodesLearned(addresses):
+                self._learned = addresses
             case WriteJournal(step):
                 self.disk.perform(step, partial(self._journal_written, self.incarnation))
             case Shutdown(reason, _, _):

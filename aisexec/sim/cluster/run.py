@@ -178,6 +178,8 @@ class Simulation:
                 keys[f"nodelist.node.{place}.quorum_votes"] = u32(weight)
         total, tie_breaker = sum(weights.values()), TieBreaker(int(votes.tie_breaker))
         keys.update(_keys(votes, total + int(votes.device)))
+        if votes.unlisted:
+            keys = {key: value for key, value in keys.items() if not key.startswith("nodelist.")}
         options = ExecutiveOptions(
             votequorum=bool(votes.provider),
             quorum=QuorumOptions(
@@ -189,7 +191,8 @@ class Simulation:
                 tie_breaker=tie_breaker if votes.wait_for_all or total % 2 == 0 else TieBreaker.NONE,
                 configured_tie_breaker=tie_breaker,
             ),
-            addresses={nodeid: address(0, nodeid) for nodeid in plan.nodes},
+            addresses={nodeid: address(0, nodeid) for nodeid in plan.nodes if not votes.unlisted},
+            unlisted=bool(votes.unlisted),
             keys=keys,
         )
         used = {step.arguments[2] for step in plan.steps if step.verb == "use"}

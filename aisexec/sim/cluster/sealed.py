@@ -24,7 +24,7 @@ class SealedNode(Node):
     def start(self) -> None:
         """Start the node with a fresh session."""
         if not self.up:
-            self.sealer = Sealer(KEYS, self.nodeid, self.world.nodes, self.world.random.randbytes)
+            self.sealer = Sealer(KEYS, self.nodeid, self.options.addresses, self.world.random.randbytes)
         super().start()
 
     def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
@@ -64,5 +64,6 @@ class SealedNetwork(Network):
         super().broadcast(source, node.sealer.seal(frame, node.local(self.now)))
 
     def carry(self, source: int, target: int, datagram: bytes) -> None:
-        """Send a handshake datagram without sealing it again."""
-        super().unicast(source, target, datagram)
+        """Send a handshake datagram without sealing it again. It needs no learned address, as it is a reply.
+        """
+        self._transmit(source, target, datagram)

@@ -20,6 +20,7 @@ from aisexec.sim.plans.snapshots import with_snapshot
 from aisexec.sim.plans.staged_heals import draw_staged_heal
 from aisexec.sim.plans.step import Step, Times
 from aisexec.sim.plans.store_work import faults_for_store, with_store_work
+from aisexec.sim.plans.unlisted import profile_to_unlist, without_nodelist
 from aisexec.sim.plans.world import draw_world
 from aisexec.sim.services.registry import SERVICES
 
@@ -44,6 +45,7 @@ PROFILES = {
     "snapshots": "as amf, and all or some machines are paused for about a lease or longer",
     "world": "mixed voters and unequal timeouts; long outages, maintenance and admin commands",
     "silences": "early consensus, under single failures or with the faults of other profiles",
+    "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
 }
 
 _FOR_SERVICES = {
@@ -146,6 +148,8 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
         other = borrowed_profile(seed)
         plan = make_plan(seed, nodes=nodes, profile=other) if other else draw_single_failures(seed, nodes)
         return with_early_consensus(plan)
+    if profile == "unlisted":
+        return without_nodelist(make_plan(seed, nodes=nodes, profile=profile_to_unlist(seed)))
     if profile == "kv":
         return with_store_work(make_plan(seed, nodes=nodes, profile=faults_for_store(seed)))
     if profile == "snapshots":

@@ -158,6 +158,8 @@ class Votes:
     """1 lets the half with the lowest node id win an even split, and 2 the half with the highest."""
     qnetd: float = 0.0
     """1 if the device's arbiter decides as corosync-qnetd does. Otherwise it moves its vote more often."""
+    unlisted: float = 0.0
+    """1 if corosync.conf has no nodelist, so that the nodes learn each other's addresses."""
 
     def with_drawn_arbiter(self, seed: int) -> Votes:
         """Return a copy with either kind of arbiter, drawn from a random source of its own."""

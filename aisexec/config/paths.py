@@ -1,0 +1,38 @@
+"""Where the main file and the key are if nothing names them: in /etc/corosync, or else in /etc/ais."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Final
+
+DEFAULT_PATH: Final = "/etc/corosync/corosync.conf"
+DEFAULT_KEYFILE: Final = "/etc/corosync/authkey"
+OPENAIS_DIRECTORY: Final = "/etc/ais"
+PATH_VARIABLES: Final = ("COROSYNC_MAIN_CONFIG_FILE", "OPENAIS_MAIN_CONFIG_FILE")
+
+
+def config_path(option: str | None = None, environ: Mapping[str, str] = os.environ) -> str:
+    """Return the path of the main file: the -c option, the environment, or the first default that exists."""
+    if option is not None:
+        return option
+    named = next((environ[name] for name in PATH_VARIABLES if environ.get(name)), None)
+    old = (os.path.join(OPENAIS_DIRECTORY, name) for name in ("corosync.conf", "openais.conf"))
+    # A dangling link counts: its error is better than a start with another cluster's file.
+    return named or next(filter(os.path.lexists, (DEFAULT_PATH, *old)), DEFAULT_PATH)
+
+
+def is_in_openais_directory(main_file: str) -> bool:
+    """Return True if the main file is in /etc/ais."""
+    return os.path.dirname(os.path.abspath(main_file)) == OPENAIS_DIRECTORY
+
+
+def key_path(main_file: str) -> str:
+    """Return the default key file for a main file.
+
+    One in /etc/ais has its key beside it, unless corosync-keygen ran before that file was installed.
+    """
+    if not is_in_openais_directory(main_file):
+        return DEFAULT_KEYFILE
+    beside = os.path.join(OPENAIS_DIRECTORY, "authkey")
+    return next(filter(os.path.lexists, (beside, DEFAULT_KEYFILE)), beside)
