@@ -97,7 +97,7 @@ SAME = [
     ["--key={dir}/authkey", "--si=300"],
     ["-k", "{dir}/authkey", "-r", "/dev/random"],
     ["-k", "{dir}/authkey", "-r", "{dir}/nowhere"],
-    ["-k", "{dir}/nowhere/authkey"],
+    ["-k", "{dir}"],
     ["-k", "{dir}"],
     ["-k", "{dir}/authkey", "-s", "127"],
     ["-k", "{dir}/authkey", "-s", "128x"],
@@ -127,3 +127,8 @@ def test_behaviour_matches_corosync_keygen(arguments: list[str], tmp_path: Path)
         texts = [line.replace(str(directory), "DIR") for line in (*done.stdout.splitlines(), *errors)]
         results.append((done.returncode, made, texts))
     assert results[0] == results[1]
+
+
+def test_missing_directory_is_created(tmp_path: Path) -> None:
+    assert main(["-k", str(tmp_path / "etc/ais/authkey")]) == 0
+    assert len((tmp_path / "etc/ais/authkey").read_bytes()) == 256

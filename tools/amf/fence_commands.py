@@ -62,7 +62,7 @@ def device_table(tests: Sequence[DeviceTest]) -> list[tuple[str, ...]]:
 
 
 def _listed(values: cmap.Handle) -> list[Target]:
-    """Return the nodes of the running daemon's nodelist."""
+    """Return the nodes of the running daemon's nodelist. Without one, return those that have been members."""
     nodes = []
     with suppress(NotExistError):
         for prefix in (f"nodelist.node.{position}." for position in count()):
@@ -70,7 +70,12 @@ def _listed(values: cmap.Handle) -> list[Target]:
             with suppress(NotExistError):
                 name = values.get_string(prefix + "name")
             nodes.append(Target(nodeid, name))
-    return nodes
+    members = (key.partition(".")[0] for key in values.mapping("runtime.members.") if key.endswith(".ip"))
+    return nodes or [Target(int(one), _address(values, one)) for one in members]
+
+
+def _address(values: cmap.Handle, nodeid: str) -> str:
+    return values.get_string(f"runtime.members.{nodeid}.ip").partition("ip(")[2].partition(")")[0]
 
 
 def _members() -> set[str]:

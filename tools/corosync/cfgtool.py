@@ -176,6 +176,7 @@ def string(keys: cmap.Handle, key: str) -> str | None:
 
 
 def node_ids(keys: cmap.Handle) -> list[int]:
+    """Return the nodes of the nodelist. Without one, return those that have been members."""
     found = []
     prefix = "nodelist.node."
     with keys.iteration(prefix) as entries:
@@ -183,7 +184,7 @@ def node_ids(keys: cmap.Handle) -> list[int]:
             place, _, last = entry.key.removeprefix(prefix).partition(".")
             if place.isdecimal() and last == "nodeid" and entry.type == cmap.ValueType.U32:
                 found.append(keys.get_uint32(entry.key))
-    return found
+    return found or [int(key.partition(".")[0]) for key in keys.mapping("runtime.members.") if ".ip" in key]
 
 
 def link_transports(keys: cmap.Handle, transport: str) -> list[str]:

@@ -448,6 +448,11 @@ class History:
         return self.has_fence and self.keys.get("amf.fence_required") != text("no")
 
     @property
+    def requires_proof(self) -> bool:
+        """True if a lease alone never allows a takeover: fencing is required, or there is no nodelist."""
+        return self.requires_fence or bool(self.votes is not None and self.votes.unlisted)
+
+    @property
     def promises_one_holder(self) -> bool:
         """False without a quorum provider, and with `two_node_takeover` but no fence."""
         return self.has_exclusive_takeover or bool(self.votes.provider and self.requires_fence)

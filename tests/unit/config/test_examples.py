@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.config import effective, load
-from tests.unit.config.support import address, addresses_list, derived, machine, messages
+from tests.unit.config.support import address, addresses_list, derived, machine
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -226,22 +226,19 @@ def write(tmp_path: Path, text: str) -> str:
 
 
 @pytest.mark.parametrize("text", [OPENAIS, COROSYNC_1])
-def test_old_multicast_file_needs_a_nodelist_and_warns_about_the_transport(tmp_path: Path, text: str) -> None:
-    loaded = load(write(tmp_path, text), {})
-    effective(loaded, machine())
-    assert [p.what.split(",")[0] for p in loaded.errors] == ["no nodes are listed"]
-    assert any("mcastaddr has no effect with transport knet" in p.what for p in loaded.warnings)
-    fixed = text.replace("\ttotem {", "totem {").replace("version: 2", "version: 2\n\ttransport: udp")
-    config = derived(load(write(tmp_path, fixed + addresses_list(2)), {}))
-    assert config.network.mcast_address in ("226.94.1.1", "239.255.1.1")
-    assert config.network.port == 5405
+def test_old_multicast_file_is_accepted_with_and_without_a_nodelist(tmp_path: Path, text: str) -> None:
+    on = replace(machine(), read_key=lambda path: bytes(256))
+    listed = text.replace("\ttotem {", "totem {").replace("version: 2", "version: 2\n\ttransport: udp")
+    for content in (text, listed + addresses_list(2)):
+        network = derived(load(write(tmp_path, content), {}), on).network
+        assert network.mcast_address in ("226.94.1.1", "239.255.1.1")
+        assert (network.transport, network.local_address, network.port) == ("udp", "192.0.2.1", 5405)
 
 
-def test_old_unicast_file_suggests_a_nodelist(tmp_path: Path) -> None:
-    loaded = load(write(tmp_path, COROSYNC_1_UDPU), {})
-    found = messages(loaded)
-    assert "add nodelist { node { ring0_addr: 192.0.2.1 nodeid: 1 } ... }" in found[0]
-    assert len(loaded.errors) == 1
+def test_old_unicast_file_is_accepted(tmp_path: Path) -> None:
+    on = replace(machine(), read_key=lambda path: bytes(256))
+    network = derived(load(write(tmp_path, COROSYNC_1_UDPU), {}), on).network
+    assert (network.transport, network.member_addresses) == ("udpu", ("192.0.2.2",))
 
 
 def test_proxmox_file_is_accepted(tmp_path: Path) -> None:

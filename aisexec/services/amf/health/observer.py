@@ -67,6 +67,8 @@ class Observer:
         context, ledger, status = self._context, self._ledger, self._status
         members = {context.nodeid, *context.members}
         nodes = {*context.options.addresses, *status.table.nodes, *members}
+        if context.options.learns_nodes:  # after a restart, only the ledger knows of the absent nodes
+            nodes |= {*context.options.learned, *filter(ledger.is_awaited, ledger.memory.deadlines)} - {0}
         names = {nodeid: ledger.name_of(nodeid) for nodeid in nodes}
         names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
         is_synchronised = status.synchronised and not self.is_ring_lost

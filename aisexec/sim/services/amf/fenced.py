@@ -51,7 +51,7 @@ def _same(one: Notified, other: Notified) -> bool:
 
 def check(history: History) -> None:
     """Check at each start that the previous host is a member, left cleanly, is off, or is unknown to all."""
-    if history.corrupted or not history.has_exclusive_takeover or not history.requires_fence:
+    if history.corrupted or not history.has_exclusive_takeover or not history.requires_proof:
         return
     members: dict[int, tuple[int, ...]] = {}
     met: dict[int, set[int]] = {}
