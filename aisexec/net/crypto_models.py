@@ -18,6 +18,7 @@ ALGORITHMS: Final = {
     "aes192": Algorithm.AES192_GCM,
     "aes256": Algorithm.AES256_GCM,
     "chacha20": Algorithm.CHACHA20_POLY1305,
+    "sober128": Algorithm.SOBER128_HMAC_SHA1,
     **{name: algorithm for algorithm, name in HASHES.items()},
 }
 """The algorithm for each value of totem.crypto_cipher, or of totem.crypto_hash if there is no cipher."""
@@ -27,6 +28,7 @@ KEY_SIZES: Final = {
     Algorithm.AES192_GCM: 24,
     Algorithm.AES256_GCM: 32,
     Algorithm.CHACHA20_POLY1305: 32,
+    Algorithm.SOBER128_HMAC_SHA1: 32,
     **dict.fromkeys(HASHES, 32),
 }
 """The key size of each algorithm in bytes."""
@@ -36,6 +38,7 @@ TITLES: Final = {
     Algorithm.AES192_GCM: "AES-192-GCM",
     Algorithm.AES256_GCM: "AES-256-GCM",
     Algorithm.CHACHA20_POLY1305: "ChaCha20-Poly1305",
+    Algorithm.SOBER128_HMAC_SHA1: "SOBER-128 with HMAC-SHA1",
     **{algorithm: f"HMAC-{name.upper()}, not encrypted" for algorithm, name in HASHES.items()},
 }
 
@@ -71,14 +74,20 @@ _CIPHERS: Final = (
 
 _HASHES: Final = (("openssl", "crypto_openssl"), ("python", "crypto_hmac"))
 
+_SOBER128: Final = (("pycryptodome", "crypto_sober128"),)
+
 
 def cipher_maker(algorithm: Algorithm, model: str | None = None) -> CipherMaker:
     """Return a factory for the fastest library that offers the algorithm and belongs to `model`, if given.
 
-    Raise NetError if there is none.
+    SOBER-128 has only one implementation, so `model` does not apply to it. Raise NetError if there is none.
     """
+    libraries: tuple[tuple[str, str], ...] = _HASHES if algorithm in HASHES else _CIPHERS
+    advice = "cryptography, or choose another totem.crypto_model"
+    if algorithm is Algorithm.SOBER128_HMAC_SHA1:
+        libraries, model, advice = _SOBER128, None, "pycryptodome"
     reasons = []
-    for name, module_name in _HASHES if algorithm in HASHES else _CIPHERS:
+    for name, module_name in libraries:
         if model not in (None, name) and name != "python":
             continue
         try:
@@ -89,7 +98,6 @@ def cipher_maker(algorithm: Algorithm, model: str | None = None) -> CipherMaker:
             continue
         return CipherMaker(algorithm, name, module.LIBRARY, partial(module.make, algorithm))
     raise NetError(
-        f"No library for totem.crypto_cipher ({'; '.join(reasons)}): install the Python package"
-        " cryptography, or choose another totem.crypto_model.",
+        f"No library for totem.crypto_cipher ({'; '.join(reasons)}): install the Python package {advice}.",
         ExitCode.FATAL_ERROR,
     )

@@ -34,12 +34,13 @@ class Purpose(IntEnum):
 
 
 class Algorithm(IntEnum):
-    """A frame's sealing algorithm: an AEAD cipher, or from 16 on an HMAC without encryption (RFC 2104)."""
+    """A frame's sealing algorithm: a cipher with a tag, or from 16 on only an HMAC (RFC 2104)."""
 
     AES128_GCM = 1
     AES192_GCM = 2
     AES256_GCM = 3
     CHACHA20_POLY1305 = 4
+    SOBER128_HMAC_SHA1 = 5
     HMAC_MD5 = 16
     HMAC_SHA1 = 17
     HMAC_SHA256 = 18

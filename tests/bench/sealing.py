@@ -24,6 +24,7 @@ CASES: Final = (
     ("aes256", "pycryptodome"),
     ("chacha20", "pycryptodome"),
     ("sha256", "pycryptodome"),
+    ("sober128", "pycryptodome"),
 )
 ROUND: Final = 10
 """Batches between two clock reads. The number is small so that memory is reused, which is cheaper."""

@@ -27,6 +27,8 @@ def made(name: str, key: bytes, model: str | None = None) -> Cipher:
 
 def ciphers(name: str, key: bytes) -> list[Cipher]:
     """Return a cipher from each library that supports the algorithm."""
+    if name == "sober128":
+        return [made(name, key)]
     modules = ("openssl", "cryptography", "pycryptodome") if name in CIPHERS else ("openssl", "hmac")
     return [import_module(f"aisexec.net.crypto_{each}").make(ALGORITHMS[name], key) for each in modules]
 
@@ -78,11 +80,11 @@ def test_libraries_produce_identical_output(name: str, size: int) -> None:
     assert [cipher.open(nonce, sealed, header) for cipher in made_by_all] == [data] * len(made_by_all)
 
 
-@pytest.mark.parametrize("name", [*CIPHERS, *HASHES])
+@pytest.mark.parametrize("name", [*CIPHERS, "sober128", *HASHES])
 @pytest.mark.parametrize("library", range(3))
 def test_altered_data_is_rejected(name: str, library: int) -> None:
     key, nonce, header, data = bytes(KEY_SIZES[ALGORITHMS[name]]), bytes(12), bytes(37), b"some data"
-    cipher = (ciphers(name, key) * 2)[library]
+    cipher = (ciphers(name, key) * 3)[library]
     sealed = cipher.seal(nonce, data, header)
     assert cipher.open(nonce, sealed, header) == data
     for position in range(len(sealed)):
@@ -93,7 +95,7 @@ def test_altered_data_is_rejected(name: str, library: int) -> None:
         other = bytearray(header)
         other[position] ^= 1
         assert cipher.open(nonce, sealed, bytes(other)) is None
-    assert (ciphers(name, b"\1" * len(key)) * 2)[library].open(nonce, sealed, header) is None
+    assert (ciphers(name, b"\1" * len(key)) * 3)[library].open(nonce, sealed, header) is None
     assert cipher.open(nonce, b"", header) is None
     assert cipher.open(nonce, sealed[:-1], header) is None
 
