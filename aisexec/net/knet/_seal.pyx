@@ -19,7 +19,7 @@ cdef enum:
 
 
 cdef class Seal:
-    def __cinit__(self, cipher, hash, key not None, random):
+    def __init__(self, cipher, hash, key not None, random):
         cdef bytes whole = bytes(key)
         cdef bytes begin = b""
         if hash is not None:
@@ -116,6 +116,55 @@ cdef class Seal:
             return datagram
         size[0] = cbc_decrypt(self.cipher.decrypting, datagram, size[0], room)
         return NULL if size[0] < 0 else room
+
+
+cdef class CodecSeal(Seal):
+    cdef object codec
+    cdef Py_ssize_t digest_size
+
+    def __init__(self, codec not None):
+        self.codec = codec
+        self.front = codec.salt_size
+        self.digest_size = codec.digest_size
+
+    cdef Py_ssize_t sealed_size(self, Py_ssize_t packet) noexcept:
+        if self.front:
+            packet += 2 * BLOCK_SIZE - packet % BLOCK_SIZE
+        return packet + self.digest_size
+
+    cdef int close(self, Text *datagrams, Py_ssize_t count) except -1:
+        cdef bytes datagram
+        cdef Py_ssize_t each, size
+        for each in range(count):
+            datagram = self.codec.seal(copy(datagrams[each].data + self.front, datagrams[each].size))
+            size = self.sealed_size(datagrams[each].size)
+            if len(datagram) != size:
+                raise ValueError(f"the codec made a datagram of {len(datagram)} bytes instead of {size}")
+            memcpy(datagrams[each].data, PyBytes_AS_STRING(datagram), size)
+        return 0
+
+    cdef int verify(self, const Text *datagrams, Py_ssize_t count, bint *authentic) except -1:
+        cdef Py_ssize_t each
+        for each in range(count):
+            authentic[each] = datagrams[each].size <= DATAGRAM_MAX and self.codec.is_authentic(
+                copy(datagrams[each].data, datagrams[each].size))
+        return 0
+
+    cdef const unsigned char *packet(self, const unsigned char *datagram, Py_ssize_t *size,
+                                     unsigned char *room) noexcept nogil:
+        return room if self.unpack(datagram, size, room) else NULL
+
+    cdef bint unpack(self, const unsigned char *datagram, Py_ssize_t *size, unsigned char *room) noexcept with gil:
+        cdef bytes packet = self.codec.packet(copy(datagram, size[0]))
+        if packet is None or len(packet) > size[0]:
+            return False
+        size[0] = len(packet)
+        memcpy(room, PyBytes_AS_STRING(packet), size[0])
+        return True
+
+
+cdef inline bytes copy(const unsigned char *data, Py_ssize_t size):
+    return PyBytes_FromStringAndSize(<const char *>data, size)
 
 
 cdef void pad(Text *datagram) noexcept:

@@ -14,15 +14,15 @@ from aisexec.net.knet._outgoing import Outgoing
 from aisexec.net.knet._seal import Seal
 from aisexec.net.knet.compression import compress, decompress
 from aisexec.net.knet.control import Control
-from aisexec.net.knet.keys import Keys, Random
+from aisexec.net.knet.keys import Keys, Random, uses_pycryptodome
 from aisexec.net.knet.limits import PING_EVERY_FRAMES, UNREAD_MAX
 from aisexec.net.knet.link import Link
 from aisexec.net.knet.notes import Note
-from aisexec.net.knet.settings import Compression, KnetSettings
+from aisexec.net.knet.settings import Compression, Crypto, KnetSettings
 from aisexec.net.knet.statistics import HandleStats, LinkStats
 from aisexec.net.knet.topology import Topology
 from aisexec.net.knet.wire import DATA, HEADER, VERSION, PacketType
-from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_WARNING
+from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING
 from aisexec.totem.wire import HEADER as TOTEM_HEADER
 
 if TYPE_CHECKING:
@@ -101,6 +101,16 @@ class Core:
         self._followed: set[str] = set()
         """The addresses that have sent packets with the new key, which this node does not send with yet."""
         self.topology.configure(settings, device_mtus, now)
+        self._note_library(settings.crypto)
+
+    def _note_library(self, crypto: Crypto | None) -> None:
+        """Log the use of pycryptodome, which explains a node's low throughput."""
+        if crypto is not None and uses_pycryptodome(crypto):
+            if crypto.model == "pycryptodome":
+                self.notes.append(Note(LOG_NOTICE, "crypto: using pycryptodome, as crypto_model says"))
+            else:
+                text = "libcrypto cannot be loaded, so the slower pycryptodome is used: install OpenSSL"
+                self.notes.append(Note(LOG_WARNING, f"crypto: {text} and restart the daemon"))
 
     @property
     def settings(self) -> KnetSettings:
@@ -115,6 +125,7 @@ class Core:
         and change nothing, if the new crypto settings cannot be used.
         """
         new_key = self.keys.load(settings.crypto)
+        self._note_library(settings.crypto)
         self.topology.configure(settings, device_mtus, now)
         self.control.wake(now)
         if not new_key:

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from aisexec.net.knet._seal import Seal
+from aisexec.net._libcrypto import LibcryptoError, library
+from aisexec.net.knet._seal import CodecSeal, Seal
 from aisexec.net.knet.settings import Crypto
 from aisexec.net.knet.sizes import HASH_SIZES, Overhead
 
@@ -22,6 +23,36 @@ RETIRED_FOR: Final = 5.0
 """Packets sealed with a retired key are still accepted for this many seconds."""
 
 
+def make_seal(crypto: Crypto | None, random: Random) -> Seal:
+    """Return the seal for the crypto settings. Raise LibcryptoError if they cannot be used.
+
+    The first call for a library loads it, which takes a while.
+    """
+    if crypto is None:
+        return Seal(None, None, b"", random)
+    if not uses_pycryptodome(crypto):
+        return Seal(crypto.cipher, crypto.hash, crypto.key, random)
+    try:
+        from aisexec.net.knet.pycryptodome_codec import PycryptodomeCodec  # imported late because it is slow
+    except (ImportError, OSError) as error:
+        raise LibcryptoError(f"cannot load pycryptodome: {error}") from None
+    return CodecSeal(PycryptodomeCodec(crypto, random))
+
+
+def uses_pycryptodome(crypto: Crypto) -> bool:
+    """Return whether pycryptodome is configured or must replace a missing libcrypto.
+
+    It does not replace a libcrypto that refuses an algorithm, because that would bypass the system's policy.
+    """
+    if crypto.model == "pycryptodome":
+        return True
+    try:
+        library()
+    except LibcryptoError:
+        return True
+    return False
+
+
 class Keys:
     """This node's current, next and previous knet keys."""
 
@@ -29,7 +60,7 @@ class Keys:
         self._random = random
         self.crypto = crypto
         """The crypto settings with which packets are sent."""
-        self.sealing = self._seal(crypto)
+        self.sealing = make_seal(crypto, random)
         self.opening: tuple[Seal, ...] = (self.sealing,)
         """The seals that are tried, in order, on received packets."""
         self._next: tuple[Crypto | None, Seal] | None = None
@@ -48,10 +79,16 @@ class Keys:
             return Overhead()
         return Overhead(HASH_SIZES[self.crypto.hash], self.crypto.cipher is not None)
 
-    def _seal(self, crypto: Crypto | None) -> Seal:
-        if crypto is None:
-            return Seal(None, None, b"", self._random)
-        return Seal(crypto.cipher, crypto.hash, crypto.key, self._random)
+    def _with_library_of(self, crypto: Crypto | None, seal: Seal) -> Seal:
+        """Return `seal`, or its replacement if `crypto` has the same key but selects the other library.
+
+        The packets stay the same, so the other nodes need not take part in this change.
+        """
+        if crypto is None or uses_pycryptodome(crypto) == isinstance(seal, CodecSeal):
+            return seal
+        new = make_seal(crypto, self._random)
+        self.opening = tuple(new if each is seal else each for each in self.opening)
+        return new
 
     def load(self, crypto: Crypto | None) -> bool:
         """Accept packets with newly configured crypto settings as well. Return False if they are not new.
@@ -60,12 +97,14 @@ class Keys:
         """
         if self._next is None:
             if _same(crypto, self.crypto):
+                self.sealing = self._with_library_of(crypto, self.sealing)
                 self.crypto = _last_copy(self.crypto, crypto)
                 return self._was_expected()
         elif _same(crypto, self._next[0]):
-            self._next = _last_copy(self._next[0], crypto), self._next[1]
+            seal = self._with_library_of(crypto, self._next[1])
+            self._next = _last_copy(self._next[0], crypto), seal
             return self._was_expected()
-        seal = self._seal(crypto)
+        seal = make_seal(crypto, self._random)
         self._expected = False
         self._wipe_old()
         self._next = crypto, seal

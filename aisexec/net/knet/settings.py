@@ -53,7 +53,7 @@ class Crypto:
     source: str = ""
     """Where the key came from, for messages."""
     model: str = "nss"
-    """corosync's name for the crypto library. It has no effect on the packets."""
+    """The crypto library: pycryptodome, or any other name for libcrypto. It has no effect on the packets."""
 
     def wipe(self) -> None:
         """Zero the key if it is a bytearray."""
