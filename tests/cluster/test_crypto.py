@@ -154,6 +154,31 @@ def test_two_keys_make_two_rings(
     cluster.wait_formed((2, 3, 4))
 
 
+@pytest.mark.parametrize("transport", ["udp", variant("udpu")])
+def test_sober128_carries_a_ring_and_keeps_out_other_keys(
+    transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path
+) -> None:
+    sober = secured(transport, keyfile=keys[0], crypto_cipher="sober128", crypto_hash="sha1")
+    cluster = new_cluster("aaaa", sober)
+    change(cluster[4], str(keys[0]), str(keys[1]))
+    with Eavesdropper(cluster.network) as eavesdropper:
+        for node in cluster.nodes.values():
+            node.start()
+        cluster.wait_formed((1, 2, 3))
+        cluster.wait_formed((4,))
+        group = Group(cluster, tmp_path, (1, 2, 3))
+        before = marks(cluster)
+        group.send_all(100, 10, 3000)
+        group.wait_sent()
+        assert eavesdropper.count() > 300
+        assert eavesdropper.find(group.name) == 0
+        assert eavesdropper.replay() > 300
+        assert_undisturbed(cluster, group, before)
+        group.finish()
+    assert "crypto: sober128 (SOBER-128 with HMAC-SHA1, pycryptodome" in cluster[1].log.text()
+    cluster[4].log.wait_for("invalid digest", LINE)
+
+
 def test_encryption_mismatch_is_logged_on_both_sides(new_cluster: NewCluster, keys: list[Path]) -> None:
     """Nodes 1 and 2 encrypt, while node 3 and a corosync node do not. They form two rings."""
     cluster = new_cluster("aaas", secured("udpu", keyfile=keys[0]))

@@ -238,6 +238,18 @@ def test_total_order_with_each_cipher_and_hash(
     scenarios.total_order(cluster, tmp_path)
 
 
+def test_pycryptodome_shares_a_ring_with_corosync_and_libcrypto(
+    new_cluster: NewCluster, tmp_path: Path
+) -> None:
+    cluster = new_cluster("saa", knet(tmp_path))
+    file = cluster[2].configuration
+    file.write_text(file.read_text().replace("totem {\n", "totem {\n    crypto_model: pycryptodome\n"))
+    cluster.start()
+    scenarios.total_order(cluster, tmp_path)
+    assert "using pycryptodome" in cluster[2].log.text()
+    assert "pycryptodome" not in cluster[3].log.text()
+
+
 @pytest.mark.parametrize(
     "model", ["zlib", *map(variant, ("lz4", "lz4hc", "lzo2", "zstd", "lzma", "bzip2"))]
 )

@@ -323,7 +323,6 @@ def test_interface_settings_are_applied(tmp_path: Path, totem: str, expected: di
          "5: warning: mcastaddr has no effect with transport knet, which is the default since corosync 3"),
         ("transport: knet\ncrypto_cipher: chacha20\ncrypto_hash: sha256",
          "4: knet does not support the cipher chacha20"),
-        ("transport: knet\ncrypto_model: pycryptodome", "4: knet does not support crypto_model pycryptodome"),
         ("link_mode: both", "3: totem.link_mode: 'both'"),
         ("interface {\nttl: 2\n}", "4: can only set ttl on multicast transport types for interface 0"),
         ("interface {\nknet_transport: sctp\n}", "4: knet_transport sctp is not supported"),

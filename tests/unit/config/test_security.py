@@ -9,14 +9,24 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import Machine, explain
+from aisexec.config import Loaded, Machine, explain
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
 from aisexec.config.machine import sealing_problem, this_machine
 from aisexec.exit_codes import ExitCode
 from aisexec.main import main
+from aisexec.net import _libcrypto
 from aisexec.net.settings import Security
-from tests.unit.config.support import OPEN, all_messages, configure, derived, machine, messages, nodelist
+from tests.unit.config.support import (
+    OPEN,
+    addresses_list,
+    all_messages,
+    configure,
+    derived,
+    machine,
+    messages,
+    nodelist,
+)
 
 KEY = bytes(range(256))
 
@@ -192,6 +202,120 @@ def test_algorithm_refused_by_libcrypto_is_an_error(tmp_path: Path) -> None:
 def test_installed_libcrypto_is_probed() -> None:
     assert sealing_problem("aes256", "sha256") == sealing_problem("none", "md5") == ""
     assert "sha3" in sealing_problem("none", "sha3")
+
+
+def test_pycryptodome_serves_knet(tmp_path: Path) -> None:
+    """A libcrypto that refuses the algorithms does not matter then."""
+    totem = "secauth: on\ncrypto_model: pycryptodome"
+    strict = replace(keyed(), sealing_problem=lambda cipher, hashing: f"refuses {hashing}")
+    knet = derived(configure(tmp_path, totem), strict).network.knet
+    assert knet is not None
+    assert knet.crypto is not None
+    assert knet.crypto.model == "pycryptodome"
+    (found,) = messages(configure(tmp_path, totem), replace(keyed(), crypto_models=frozenset({"openssl"})))
+    assert found.startswith("4: crypto_model pycryptodome: the Python package pycryptodome is not installed")
+
+
+def test_missing_libcrypto_is_no_problem_for_knet(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_libcrypto, "LOAD_ERROR", "cannot load libcrypto.so.3")
+    assert sealing_problem("aes256", "sha256") == ""
+    monkeypatch.setattr("aisexec.config.machine.find_spec", lambda name: None)
+    assert "pycryptodome is not installed" in sealing_problem("aes256", "sha256")
+
+
+SOBER = "crypto_cipher: sober128\ncrypto_hash: sha1"
+
+
+@pytest.mark.parametrize("transport", ["udp", "udpu"])
+def test_sober128_is_accepted_with_a_recommendation_of_aes(tmp_path: Path, transport: str) -> None:
+    loaded = configure(tmp_path, f"transport: {transport}\n{SOBER}\ncluster_name: x")
+    assert all_messages(loaded, keyed()) == [
+        "4: warning: SOBER-128 is weaker and slower than AES, which is recommended; write"
+        " 'crypto_cipher: aes256' and 'crypto_hash: sha256' on all nodes"
+    ]
+    assert "Security: sober128, key from" in explain(derived(loaded, keyed()))
+
+
+@pytest.mark.parametrize(
+    ("totem", "expected"),
+    [
+        (SOBER, "3: transport knet does not support the cipher sober128"),
+        (f"transport: iba\n{SOBER}", "4: transport iba does not support the cipher sober128"),
+        (f"transport: rdma\n{SOBER}", "4: transport rdma does not support the cipher sober128"),
+        ("transport: udpu\ncrypto_cipher: sober128", "4: crypto_cipher sober128 requires crypto_hash sha1"),
+        ("transport: udpu\ncrypto_cipher: sober128\nsecauth: on", "4: crypto_cipher sober128 requires"),
+        ("transport: udpu\ncrypto_cipher: sober128\ncrypto_hash: md5", "5: crypto_cipher sober128 requires"),
+    ],
+)
+def test_sober128_needs_udp_or_udpu_and_sha1(tmp_path: Path, totem: str, expected: str) -> None:
+    loaded = configure(tmp_path, totem)
+    assert messages(loaded, keyed())[0].startswith(expected)
+    assert len(loaded.errors) == 1
+
+
+def test_sober128_always_uses_pycryptodome(tmp_path: Path) -> None:
+    loaded = configure(tmp_path, f"transport: udpu\n{SOBER}\ncrypto_model: openssl")
+    assert "crypto_model openssl has no effect with sober128" in messages(loaded, keyed())[1]
+    loaded = configure(tmp_path, f"transport: udpu\n{SOBER}")
+    found = messages(loaded, replace(keyed(), crypto_models=frozenset({"openssl"})))
+    assert any("sober128 needs the Python package pycryptodome" in message for message in found)
+
+
+def unlisted(tmp_path: Path, totem: str = "", rest: str = "") -> Loaded:
+    """Load a file without a nodelist."""
+    interface = "interface {\nbindnetaddr: 192.0.2.0\nmcastaddr: 239.255.7.7\n}"
+    return configure(tmp_path, f"{totem}\n{interface}", rest)
+
+
+@pytest.mark.parametrize(
+    ("totem", "algorithm"),
+    [
+        ("", "aes256"),
+        ("crypto_type: sober", "aes256"),
+        ("crypto_hash: sha1", "aes256"),
+        ("crypto_cipher: aes128", "aes128"),
+        ("crypto_cipher: none", "sha256"),
+        (SOBER, "sober128"),
+        ("secauth: off", None),
+        ("crypto_cipher: none\ncrypto_hash: none", None),
+    ],
+)
+@pytest.mark.parametrize("rest", ["", "nodelist {\n}"])
+def test_secauth_defaults_to_on_without_a_nodelist(
+    tmp_path: Path, totem: str, algorithm: str | None, rest: str
+) -> None:
+    found = derived(unlisted(tmp_path, totem, rest), keyed()).network.security
+    assert (found.algorithm if found else None) == algorithm
+
+
+def test_missing_key_names_the_default_that_needs_it(tmp_path: Path) -> None:
+    (found,) = messages(unlisted(tmp_path))
+    assert found.startswith("1: could not open key file /etc/corosync/authkey")
+    assert "secauth is on by default in a file without a nodelist" in found
+    (found,) = messages(unlisted(tmp_path, "secauth: on"))
+    assert "by default" not in found
+
+
+@pytest.mark.parametrize(
+    ("totem", "top", "key"),
+    [
+        ("", "compatibility: whitetank", "compatibility"),
+        ("crypto_type: sober", "", "crypto_type"),
+        ("crypto_accept: new", "", "crypto_accept"),
+        ("rrp_mode: none\nthreads: 0", "", None),
+        ("secauth: off", "compatibility: whitetank", None),
+        ("crypto_cipher: none\ncrypto_type: nss", "", None),
+    ],
+)
+def test_file_of_corosync_1_with_a_nodelist_stays_unencrypted(
+    tmp_path: Path, totem: str, top: str, key: str | None
+) -> None:
+    loaded = configure(tmp_path, f"transport: udpu\n{totem}", f"{top}\n{addresses_list(2)}")
+    (found,) = (message for message in all_messages(loaded) if OPEN in message)
+    assert derived(loaded).network.security is None
+    assert "write 'secauth: on' on all nodes" in found
+    assert ("corosync 1.x encrypted with this file" in found) == (key is not None)
+    assert key is None or key in found
 
 
 def test_loopback_cluster_gives_no_encryption_warning(tmp_path: Path) -> None:
