@@ -106,11 +106,18 @@ fuzz: bootstrap-lint $(VENV)/.stamp
 		$(bin)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev,fuzz]'
 	$(bin)/python -m tests.fuzz.run --seconds $(SECONDS) $(TARGETS)
 
-examples: libais $(patsubst libais/examples/%.c,build/examples/%,$(wildcard libais/examples/*.c))
+programs = $(filter-out testamf,$(basename $(notdir $(wildcard libais/examples/*.c)))) $(addprefix testamf,1 2 3 4 5 6)
+compile = $(CC) -O2 $$($(bin)/python -m libais --cflags) -o $@ $< $$($(bin)/python -m libais --libs) -pthread
+
+examples: libais $(addprefix build/examples/,$(programs))
 
 build/examples/%: libais/examples/%.c $(wildcard libais/examples/*.h) $(library)
 	@mkdir -p $(@D)
-	$(CC) -O2 $$($(bin)/python -m libais --cflags) -o $@ $< $$($(bin)/python -m libais --libs) -pthread
+	$(compile)
+
+build/examples/testamf%: libais/examples/testamf.c $(wildcard libais/examples/*.h) $(library)
+	@mkdir -p $(@D)
+	$(compile) -DNUMBER=$*
 
 # Arguments for pytest, as in: make sanitize SANITIZE="tests/unit -k twin"
 SANITIZE ?=

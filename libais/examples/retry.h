@@ -12,8 +12,9 @@
 
 enum { PAUSE_MS = 100, PAUSES = 600 };
 
-/* Return whether to retry the call that gave this result, after a short pause. */
-static inline int try_again(SaAisErrorT result)
+/* Return whether to retry the call that gave this result, after a short pause. TRY_AGAIN has the same value
+ * in SaAisErrorT, SaErrorT and cs_error_t. */
+static inline int try_again(int result)
 {
     static int pauses;
 
