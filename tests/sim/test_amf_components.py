@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
-from tests.harness.failover import NEEDED, Failover
+from tests.harness.failover import NEEDED, Failover, described
 
 WALKTHROUGH = """
 group {
@@ -80,6 +81,35 @@ def test_openais_walkthrough_gives_the_documented_callbacks(places):
     again = cluster.component(names[0], nodes[0], callbacks=A)
     cluster.pass_time(0.5)
     assert again.take_callbacks() == xb.take_callbacks() == ["IN_SERVICE", "STANDBY"]
+
+
+def test_group_without_a_nodelist_follows_the_membership():
+    """The model names no nodes, so each member enters the table with its report and leaves it when lost."""
+    cluster = Failover(WALKTHROUGH, quorum=None)
+    for node in cluster.nodes.values():
+        node.options = replace(node.options, amf=replace(described(WALKTHROUGH, 3), nodes=(), any_node=True))
+    cluster.start().pass_time(2)
+
+    def unit(name, node):
+        components = [cluster.component(f"comp_{one}_in_su_{name}", node, callbacks=A) for one in "ab"]
+        cluster.pass_time(0.5)
+        return components
+
+    x, y = unit("x", "alpha"), unit("y", "beta")
+    assert [one.take_callbacks() for one in x] == [["IN_SERVICE", "ACTIVE"]] * 2
+    assert [one.take_callbacks() for one in y] == [["IN_SERVICE", "STANDBY"]] * 2
+    cluster.partition([1], [2, 3])
+    cluster.settle([2, 3])
+    cluster.pass_time(1)
+    assert [one.take_callbacks() for one in y] == [["ACTIVE"]] * 2
+    assert cluster.engine("beta").table.nodes.keys() == {2, 3}
+    cluster.heal()
+    cluster.settle([1, 2, 3])
+    cluster.pass_time(2)
+    tables = [cluster.engine(name).table for name in ("alpha", "beta", "gamma")]
+    assert all(table.nodes.keys() == {1, 2, 3} and len(table.actives(0)) == 1 for table in tables)
+    assert cluster.rows()
+    assert cluster.why("testamf")
 
 
 RAID = """

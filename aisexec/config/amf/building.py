@@ -43,6 +43,7 @@ class Builder:
         self.machine = machine
         self.here = here
         self.nodes: dict[str, Node] = {}
+        self.any_node = False
         self.groups: list[Group] = []
         self.units: list[Unit] = []
         self.instances: list[Instance] = []
@@ -138,6 +139,7 @@ class Builder:
             units=tuple(self.units),
             instances=tuple(self.instances),
             alerts=self.alerts if self.groups else (),
+            any_node=self.any_node,
             **rest,  # type: ignore[arg-type]
         )
         if not made.groups:

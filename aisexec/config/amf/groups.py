@@ -63,6 +63,7 @@ def add_group(block: Block, builder: Builder) -> None:
     parts = _parts(block, units, f"safSi={name},{dn}", builder)
     instance = Instance(0, f"safSi={name},{dn}", name, 0, parts, active, standby)
     builder.every_node()
+    builder.any_node = not builder.has_nodelist
     builder.add(group, units, [instance])
 
 

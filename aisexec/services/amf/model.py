@@ -460,6 +460,8 @@ class Cluster(Described):
     units: tuple[Unit, ...] = ()
     instances: tuple[Instance, ...] = ()
     alerts: tuple[Alert, ...] = added(())
+    any_node: bool = added(False)
+    """True if components may register on nodes that `nodes` lacks, as in a `group` without a nodelist."""
 
 
 NOTHING: Final = Cluster()

@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.services.amf.admin.why_replicas import data_note
 from aisexec.services.amf.messages import FIT
-from aisexec.services.amf.model import Kind, Unit
+from aisexec.services.amf.model import Kind, Node, Unit
 from aisexec.services.amf.names import EntityRef, short_name, units_of
 from aisexec.services.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
 from aisexec.services.amf.table.state import Table
@@ -34,7 +34,8 @@ def status_rows(
         presence=table.phase,
         note="maintenance" if 0 in table.maintenance else "",
     )  # fmt: skip
-    for node in cluster.nodes:
+    unnamed = sorted(table.nodes.keys() - {node.nodeid for node in cluster.nodes})  # see `Cluster.any_node`
+    for node in (*cluster.nodes, *(Node(str(nodeid), nodeid) for nodeid in unnamed)):
         state, is_present = table.nodes[node.nodeid], node.nodeid in table.present
         # Tools and scripts match these notes.
         note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")

@@ -38,7 +38,7 @@ class Maintenance:
 
     def on_lease_confirmed(self, sender: int, message: LeaseConfirmed) -> None:
         """Accept a node's own confirmation if neither the ring nor the administrative state has changed."""
-        if message == self._current_confirmation(sender):
+        if message == self._current_confirmation(sender) and sender in self._status.table.nodes:
             self._status.table.nodes[sender].unleased = False
 
     def send_newer_admin_state(self) -> None:

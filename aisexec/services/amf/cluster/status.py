@@ -87,10 +87,10 @@ class NodeStatus:
 
     @property
     def has_units(self) -> bool:
-        """True if amf.conf places a unit on this node."""
-        return self.nodeid in self.table.nodes
+        """True if amf.conf places a unit on this node, or lets components register on any node."""
+        return self.nodeid in self.table.nodes or self.table.cluster.any_node
 
     @property
     def is_ready(self) -> bool:
         """True if the table covers everything that runs on this node."""
-        return self.has_units and self.table.nodes[self.nodeid].ready
+        return self.nodeid in self.table.nodes and self.table.nodes[self.nodeid].ready

@@ -359,7 +359,8 @@ class Table:
     @property
     def unreported(self) -> set[int]:
         """The members that have not yet reported what they run."""
-        return {nodeid for nodeid, node in self.nodes.items() if nodeid in self.present and not node.ready}
+        known = {nodeid for nodeid, node in self.nodes.items() if nodeid in self.present and not node.ready}
+        return known.union(self.present - self.nodes.keys()) if self.cluster.any_node else known
 
     @property
     def absent_without_lease(self) -> set[int]:

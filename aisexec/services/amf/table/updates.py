@@ -64,6 +64,8 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
     if nodeid not in table.nodes:
         return
     table.nodes[nodeid] = NodeState()
+    if table.cluster.any_node and all(node.nodeid != nodeid for node in table.cluster.nodes):
+        del table.nodes[nodeid]  # a snapshot would omit it, and the tables must stay equal
     table.attributes.drop(nodeid)
     for unit in table.cluster.units:
         if unit.nodeid == nodeid:
@@ -75,8 +77,8 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
 def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
     """Record that nothing runs on a node, and make it ready for assignments."""
     release_node(table, nodeid, time, reason)
-    if nodeid in table.nodes:
-        table.nodes[nodeid].ready = True
+    if nodeid in table.nodes or table.cluster.any_node:
+        table.nodes[nodeid] = NodeState(ready=True)
     if table.phase is Phase.GATHERING and all(node.ready for node in table.nodes.values()):
         enter_phase(table, Phase.STARTING)
 
