@@ -6,6 +6,7 @@ runs in the event loop, after the executive has applied its part.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -22,9 +23,10 @@ from aisexec.config.model import Network
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.host import config_files
 from aisexec.icmap import Icmap, Value
-from aisexec.net._libcrypto import LibcryptoError, library
+from aisexec.net._libcrypto import LibcryptoError
 from aisexec.net.base import Transport
 from aisexec.net.interfaces import interface_addresses
+from aisexec.net.knet.keys import make_seal
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.services.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.totem.settings import Settings
@@ -139,7 +141,8 @@ class Reloader:
             return ConfigResult(tuple(map(str, loaded.errors)), None)
         if config.network.knet is not None and config.network.knet.crypto is not None:
             with suppress(LibcryptoError):
-                library()  # load it now, so that enabling encryption does not delay the token
+                # Load the library now, so that enabling encryption does not delay the token.
+                make_seal(config.network.knet.crypto, os.urandom)
         wrong = _moved(before, loaded, config)
         if wrong:
             return ConfigResult(tuple(wrong), None)

@@ -148,12 +148,13 @@ class SingleLinkTransport(Transport):
 
     def _unknown_node(self, nodeid: int, count: int) -> None:
         self.stats.unknown_nodes += count
-        why = (
-            "it is in the ring but not in the nodelist of this node. Give all nodes the same nodelist."
-            if self.settings.members
-            else "other nodes hear it, but none of its frames has reached this node. Check the network."
-        )
-        text = f"Cannot send the token to node {nodeid}: {why}"
+        if self.settings.members:
+            text = (
+                f"Cannot send the token to node {nodeid}: it is in the ring but not in the nodelist of this"
+                " node. Give all nodes the same nodelist."
+            )
+        else:
+            text = f"Cannot send the token to node {nodeid}: no frame of it has arrived. Check the network."
         self._reports.report("unknown node", str(nodeid), LOG_WARNING, text)
 
     def _queue_own(self, frames: list[bytes]) -> None:
