@@ -143,7 +143,7 @@ def _serve(
     early_stops: set[int],
 ) -> int:
     config = active.config
-    state_dir = enter_state_directory(config.system.state_dir)
+    state_dir = enter_state_directory(config.system.state_dir, creates=not config.nodes)
     lock = NodeLock(state_dir)
     lock.acquire()
     # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.

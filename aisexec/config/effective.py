@@ -128,7 +128,9 @@ def _system(root: Values, machine: Machine, problems: Problems) -> System:
     if not section.given("state_dir") and machine.state_dir is not None:
         state_dir = machine.state_dir
     reason = machine.directory_problem(state_dir)
-    if reason:
+    # OpenAIS ran without being installed, so its files may not count on the default directory.
+    creates_state_dir = not has_nodelist(root) and state_dir == System().state_dir
+    if reason and not creates_state_dir:
         problems.error(
             section.where_of("state_dir"),
             f"cannot chdir to state directory {state_dir}: {reason}",

@@ -40,9 +40,11 @@ def _reason(error: OSError) -> str:
     return f"{os.strerror(error.errno or 0)} ({error.errno})"
 
 
-def enter_state_directory(path: str) -> str:
+def enter_state_directory(path: str, *, creates: bool = False) -> str:
     """Change to the state directory and return its absolute path. May raise StateError."""
     try:
+        if creates:
+            os.makedirs(path, 0o750, exist_ok=True)
         os.chdir(path)
         return os.getcwd()
     except OSError as error:

@@ -84,8 +84,7 @@ class Machine:
         assert self._holder.stdout.readline() == b"ready\n", f"cannot mount the directories in {directory}"
 
     def _create_files(self, users: Mapping[str, int]) -> None:
-        # `make install` and the packages create the two directories named corosync.
-        for name in (*PRIVATE, "etc/corosync", "var/lib/corosync", "terminals"):
+        for name in (*PRIVATE, "etc/corosync", "terminals"):
             (self.directory / name).mkdir(parents=True)
         self.path("/tmp").chmod(0o1777)
         self.write("/etc/passwd", "".join(f"{name}:x:{n}:{n}::/tmp:/bin/sh\n" for name, n in users.items()))
