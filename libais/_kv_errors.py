@@ -75,7 +75,7 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.TIMEOUT: (TimedOutError, "the store is paused: `aisctl status` shows what the cluster waits for"),
     Error.UNSUPPORTED: (
         NotSupportedError,
-        "the store needs a quorum provider in corosync.conf, and no node may run release 1.3.4",
+        "the store needs a quorum provider in corosync.conf",
     ),
 }
 

@@ -720,9 +720,8 @@ class Executive(NodeState):
             self.emit(Log("MAIN", LOG_WARNING, text))
 
     def refuse_outdated(self, nodeid: int) -> None:
-        """Implements `Context.refuse_outdated`."""
+        """Implements `SyncHost.refuse_outdated`."""
         sync = self.sync
-        sync.halt()
         expelled = outdated.stays(
             peer_serves=nodeid in sync.serving,
             we_serve=self.ready,

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from aisexec.limits import SERVICES_COUNT_MAX, SYNC_SERVICES_MAX
 from aisexec.node._state import SyncState
 from aisexec.services.base import Service
+from aisexec.services.definitions.messages import SERVICE as DEFINITIONS
 from aisexec.services.messages import (
     AISEXEC_MARK,
     ARRIVING,
@@ -61,6 +62,9 @@ class SyncHost(Protocol):
 
     def on_synchronised(self) -> None:
         """Handle the completion of synchronisation."""
+
+    def refuse_outdated(self, nodeid: int) -> None:
+        """Make one side exit, because this member runs a release that is too old."""
 
     def anomaly(self, nodeid: int, text: str) -> None:
         """Log an invalid message from a member."""
@@ -142,10 +146,6 @@ class Sync(SyncState):
             trans = [n for n in self._trans[number] if n in change.members]
             service.sync_init(trans, self._members, change.ring_id)
 
-    def halt(self) -> None:
-        """Stop synchronising this ring. No member completes it, because our next barrier is never sent."""
-        self._abort()
-
     def _abort(self) -> None:
         if self._state is State.PROCESSING and self._index < len(self._order):
             service = self._own.get(self._order[self._index])
@@ -203,7 +203,15 @@ class Sync(SyncState):
             arriving = build.service_list[-len(AISEXEC_MARK) - 1] == ARRIVING
         if not arriving:
             self.serving |= {nodeid}
-        if self._all_received(nodeid):
+        if not self._all_received(nodeid):
+            return
+        # Every node since 1.4.0 has the definitions service. The ledger would not do for this check, because
+        # a node without a quorum provider lacks it.
+        if outdated := self.aisexec_members - self.members_with(DEFINITIONS):
+            self._abort()  # no member completes this ring, because our barriers are never sent
+            for member in sorted(outdated):
+                self._host.refuse_outdated(member)
+        else:
             self._order.sort()
             self._start(0)
 

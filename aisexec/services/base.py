@@ -227,13 +227,6 @@ class Context(Protocol):
     def expect_exit(self, nodeid: int, by: str) -> None:
         """Note that another node was told to exit, so that the log can explain its absence."""
 
-    def refuse_outdated(self, nodeid: int) -> None:
-        """Report that a member's synchronisation message has the encoding of a release before 1.3.4.
-
-        Synchronisation of this ring is aborted, and one side exits: see aisexec.node.outdated. The caller
-        drops the message.
-        """
-
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         """Exit the daemon. With `leave`, the node first leaves the ring cleanly."""
 

@@ -242,7 +242,7 @@ class Reload(Service):
 
     @property
     def _compares(self) -> bool:
-        return self._definitions is not None and self._definitions.is_shared
+        return self._definitions is not None
 
     def _compare(self, ours: Round) -> None:
         """Send the reload if the members' files agree. Otherwise refuse it, and name the differences."""

@@ -23,7 +23,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
-from tests.harness.released import BUILD_TIMEOUT, FIRST, released
+from tests.harness.released import BUILD_TIMEOUT, FIRST, REFUSED, released
 from tests.harness.wait import wait_until
 
 ACTIVE = Path(__file__).parents[1] / "harness" / "active.py"
@@ -171,14 +171,10 @@ def all_are(mappings: Sequence[ckpt.Mapping], expected: Mapping[str, bytes]) -> 
     return all(dict(mapping) == expected for mapping in mappings)
 
 
-def has_work_queues_only_if(node: Node, is_upgraded: bool) -> bool:
-    """Return True if the node refuses a work queue while the cluster is mixed, or serves one afterwards."""
+def serves_work_queue(node: Node) -> bool:
+    """Return True if a job passes through a work queue on the node."""
     with inside(node), msg.Handle(retry_for=TIMEOUT) as service:
-        try:
-            queue = service.work_queue("work")
-        except errors.NotSupportedError:
-            return not is_upgraded
-        assert is_upgraded
+        queue = service.work_queue("work")
         queue.put(b"job")
         return queue.get(TIMEOUT).data == b"job"
 
@@ -232,7 +228,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         cluster.start()
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
-        wait_until(partial(has_work_queues_only_if, cluster[nodeid], nodeid == 3), TIMEOUT, "work queues")
+        assert serves_work_queue(cluster[nodeid])
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -266,15 +262,16 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
-    old = released(FIRST)
+@pytest.mark.parametrize("commit", [FIRST, pytest.param(REFUSED, marks=pytest.mark.more)])
+def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
+    old = released(commit)
     cluster = mixed_cluster(new_cluster, old, [3])
     with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state")["kept"] = b"from the beginning"
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.3\.4", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.4\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
     # The client library of that release still works.
     done = cluster[1].popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
@@ -286,7 +283,7 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     cluster = mixed_cluster(new_cluster, released(FIRST), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade it to 1.3.4 first" in cluster[3].log.text()
+    assert "upgrade it to 1.4.0 first" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0

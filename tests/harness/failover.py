@@ -11,7 +11,6 @@ from aisexec.config.problems import Problems
 from aisexec.icmap import u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.amf.engine import Amf
-from aisexec.services.definitions.engine import Definitions
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Notified
 from aisexec.sim.programs.program import Pending
@@ -58,9 +57,10 @@ class Failover(Cluster):
         self.count = nodes
         super().__init__(range(1, nodes + 1), 1, settings, options)
 
-    def with_old_release(self, name=""):
-        """Make a node, by default the last, lack the definitions service, so that each uses its own file."""
-        self.node(name or NAMES[self.count - 1]).missing_services = frozenset({Definitions.id})
+    def with_own_files(self):
+        """Make each node use its own amf.conf, even if the files differ."""
+        for node in self.nodes.values():
+            node.uses_own_file = True
         return self
 
     def start(self, within=30.0):

@@ -17,8 +17,11 @@ from tests.harness.node import ROOT
 FIRST = "d3b7395"
 """Release 0.1.0."""
 
-PREVIOUS = "1fd51e7"
-"""Release 1.3.4, from which a rolling upgrade is supported."""
+REFUSED = "1fd51e7"
+"""Release 1.3.4, the newest one that cannot share a ring with this one."""
+
+PREVIOUS = "394ec47f"
+"""Release 1.4.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""

@@ -509,10 +509,8 @@ network latency=0.001 spread=0.0
 timeouts token=0.2 consensus=0.24
 keys msg.guarantee=safe msg.removal=later msg.partition=go
 heal 3.2
-# The timing below assumes a synchronisation without the definitions service.
-0 without 1 14
-0 without 2 14
-0 without 3 14
+# The timing below assumes a synchronisation that exchanges no definitions.
+0 own-files
 0 start 1
 0 start 2
 0 start 3

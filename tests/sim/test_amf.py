@@ -219,8 +219,7 @@ def test_reload_affects_only_changed_services(cluster):
 
 
 def test_node_with_a_different_amf_conf_runs_nothing_until_it_matches():
-    """This applies while a node of release 1.3.4 is a member."""
-    cluster = Failover(WEB).with_old_release().start()
+    cluster = Failover(WEB).with_own_files().start()
     assert cluster.runs("web", "alpha")
     other = WEB.replace("nginx", "apache")
     cluster.reload(other, "alpha")

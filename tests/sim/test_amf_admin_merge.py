@@ -65,9 +65,9 @@ def test_file_of_release_1_3_4_counts_as_one_command():
         assert (locked(table), table.maintenance) == (expected, {2})
 
 
-def test_newest_file_replaces_everything_in_a_ring_with_release_1_3_4():
+def test_newest_file_replaces_everything_if_a_member_has_no_ledger():
     table = table_after((Operation.LOCK, "db", 40))
-    table.merges_settings = False
+    table.all_have_ledger = False
     assert not restore_admin_state(table, pack_admin_state(table_after((Operation.LOCK, "web", 30))))
     assert restore_admin_state(table, pack_admin_state(table_after((Operation.LOCK, "web", 50))))
     assert locked(table) == ["web"]
@@ -100,7 +100,7 @@ def test_nodes_that_get_quorum_in_turn_keep_both_commands():
 
 
 def test_mismatched_node_that_shuts_down_needs_no_gone():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
     assert cluster.order(Operation.LOCK, "db") == "OK"

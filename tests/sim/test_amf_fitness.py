@@ -2,7 +2,6 @@
 
 import pytest
 
-from aisexec.services.ledger.engine import Ledger
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
@@ -86,17 +85,6 @@ def test_dead_link_is_remembered_across_a_merge_and_a_daemon_restart():
     cluster.node("alpha").power_off()
     assert cluster.runs("web", "gamma")
     assert starts(cluster) == ["alpha", "gamma"]
-
-
-def test_links_are_ignored_while_a_member_cannot_follow_the_reports():
-    cluster = Failover(WEB).with_old_release()
-    cluster.node("gamma").missing_services |= {Ledger.id}
-    assert cluster.start().runs("web", "alpha")
-    health(cluster, "alpha").set_carrier("eth1", is_up=False)
-    cluster.pass_time(3)
-    assert starts(cluster) == ["alpha"]
-    cluster.node("gamma").leave()
-    assert cluster.runs("web", "beta")
 
 
 def test_failed_node_check_moves_the_service_after_fall_without_a_restart():

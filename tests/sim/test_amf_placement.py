@@ -7,7 +7,6 @@ import pytest
 from aisexec.services.amf.table.assignments import confirm, issue
 from aisexec.services.amf.table.preferences import note_failure
 from aisexec.services.amf.table.state import Table
-from aisexec.services.ledger.engine import Ledger
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover, described
@@ -124,14 +123,6 @@ def test_leaders_start_where_their_follower_can_run():
     assert move(cluster, "db", "alpha").endswith("first run: aisctl service stop app")
     assert cluster.order(Operation.LOCK, "app/beta") == "OK"
     assert cluster.runs("app", "gamma")
-
-
-def test_follower_moves_nothing_while_a_member_runs_the_previous_release():
-    cluster = Failover(conf(db="", app="with = db;nodes = beta"))
-    cluster.node("gamma").missing_services = frozenset({Ledger.id})
-    assert cluster.start().runs("db", "alpha")
-    cluster.pass_time(2)
-    assert starts(cluster, "db") == ["alpha"]
 
 
 # Separation.

@@ -26,10 +26,10 @@ KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 """The cmap keys that votequorum reads at a reload."""
 
 
-def on_beta(keys=(), *, old=False):
-    """With `old`, beta behaves as release 1.3.4, so that the nodes can use different files."""
+def on_beta(keys=(), *, own_files=False):
+    """With `own_files`, the nodes can use different files."""
     cluster = Failover(DB, 2, {**KEYS, **dict(keys)}, quorum=TWO)
-    (cluster.with_old_release() if old else cluster).start()
+    (cluster.with_own_files() if own_files else cluster).start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(1)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
@@ -52,7 +52,7 @@ def heal(cluster):
 
 
 def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     cluster.node("beta").guard.inject("stuck", "db", 30)
     cluster.reload(DB.replace("bin", "sbin"), "alpha")
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
@@ -219,7 +219,7 @@ def test_node_removed_from_the_nodelist_can_be_declared_gone(name):
 
 
 def test_mismatched_node_is_not_fenced():
-    cluster = on_beta({"amf.fence": text("/bin/off")}, old=True)
+    cluster = on_beta({"amf.fence": text("/bin/off")}, own_files=True)
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
     cluster.pass_time(20)
@@ -228,7 +228,7 @@ def test_mismatched_node_is_not_fenced():
 
 
 def test_mismatched_node_does_not_resume_old_assignments_in_a_partition():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
     partition(cluster)
@@ -236,7 +236,7 @@ def test_mismatched_node_does_not_resume_old_assignments_in_a_partition():
 
 
 def test_nodes_that_reload_one_after_the_other_end_with_the_same_table():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     more = DB + DB.replace("service db", "service web")
     cluster.reload(more, "alpha")
     cluster.pass_time(0.3)
@@ -248,7 +248,7 @@ def test_nodes_that_reload_one_after_the_other_end_with_the_same_table():
 
 
 def test_new_service_waits_until_the_peer_has_reloaded():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     more = DB + "service web {\n run = /usr/bin/web\n nodes = beta alpha\n}\n"
     cluster.node("beta").guard.inject("stuck", "web", 30)
     cluster.reload(more, "beta")
@@ -263,16 +263,16 @@ def ended(cluster):
     return [one for one in cluster.history.records if isinstance(one, Notified) and one.event == "ended"]
 
 
-def three(conf=DB, *, old=False):
+def three(conf=DB, *, own_files=False):
     cluster = Failover(conf, 3, {"quorum.expected_votes": u32(3)})
-    (cluster.with_old_release("beta") if old else cluster).start()
+    (cluster.with_own_files() if own_files else cluster).start()
     assert cluster.wait(lambda: cluster.running("db"), 20.0)
     cluster.pass_time(1)
     return cluster
 
 
 def test_staggered_reloads_stop_nothing_while_a_node_is_off():
-    cluster, more = three(old=True), DB + DB.replace("service db", "service web")
+    cluster, more = three(own_files=True), DB + DB.replace("service db", "service web")
     cluster.node("gamma").power_off()
     cluster.pass_time(10)
     cluster.reload(more, "alpha")
@@ -323,14 +323,14 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
 def test_comparing_configurations_does_not_split_the_ring(drawn):
     """Both nodes force a new ring, one just after the other."""
     plan = f"seed {drawn}\nnodes 2 9\nnetwork tail=0.01\nquorum provider=1 two_node=1\nheal 9\n"
-    plan += "0 without 9 14\n"
+    plan += "0 own-files\n"
     plan += "0 start 2\n0 start 9\n1 edit 9 changed\n1 reload 9\n4 edit 9 first\n4 use 2 11 amf\n7 reload 9\n"
     records = run(parse(plan)).history.records
     assert {one.members for one in records if isinstance(one, Regular) and one.at > 1} == {(2, 9)}
 
 
 def test_outdated_table_of_a_mismatched_node_does_not_win_a_merge():
-    cluster = on_beta(old=True)
+    cluster = on_beta(own_files=True)
     assert cluster.order(Operation.SI_SWAP, "db", "alpha") == "OK"
     assert cluster.runs("db", "alpha")
     cluster.pass_time(1)

@@ -388,17 +388,3 @@ def test_removing_all_files_stops_the_services_and_adding_them_starts_them():
     assert cluster.runs("db")
     cluster.reload(PG)
     assert cluster.wait(lambda: cluster.running("pg"), 20.0)
-
-
-def test_each_node_uses_its_own_file_until_the_last_node_is_upgraded():
-    cluster = make().with_old_release().start()
-    assert cluster.runs("db", "alpha")
-    cluster.reload(OTHER, "beta")
-    cluster.pass_time(5)
-    assert users(cluster, OTHER) == ["beta"]
-    assert not cluster.engine("beta").status.participates
-    cluster.node("gamma").missing_services = frozenset()
-    restart(cluster, "gamma")
-    assert users(cluster, DB) == ["alpha", "beta", "gamma"]
-    assert cluster.engine("beta").status.participates
-    assert is_undisturbed(cluster)

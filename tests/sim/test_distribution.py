@@ -145,14 +145,11 @@ def test_revision_that_a_manual_edit_has_superseded_is_not_passed_on():
     assert files(cluster) == [OTHER] * 3
 
 
-@pytest.mark.parametrize(
-    ("release", "named"), [("old", "aisexec 1.3.4 on node 3"), ("stock", "corosync on node 3")]
-)
-def test_change_is_refused_while_a_member_cannot_receive_files(release, named):
-    cluster = make().with_old_release()
-    cluster.node("gamma").is_corosync = release == "stock"
+def test_change_is_refused_while_a_member_cannot_receive_files():
+    cluster = make()
+    cluster.node("gamma").is_corosync = True
     cluster.start()
-    assert named in apply(cluster, PG).reasons[0]
+    assert "corosync on node 3" in apply(cluster, PG).reasons[0]
     assert files(cluster) == [DB] * 3
 
 

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.services.ledger.engine import Ledger
 from aisexec.sim.cluster.history import Regular
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import Step, parse
@@ -110,7 +109,7 @@ def test_one_way_link_costs_one_token_timeout_and_one_probe_round(network):
     assert len(found[1]) == 1
 
 
-@pytest.mark.parametrize("setup", ["0 corosync 3", f"0 without 3 {Ledger.id}", "0 token 3 1.01"])
+@pytest.mark.parametrize("setup", ["0 corosync 3", "0 token 3 1.01"])
 def test_ring_with_other_software_or_timeouts_waits_for_consensus(setup):
     assert_ring(checked(plan_of((0, "crash 1"), nodes=3, setup=setup)), (2, 3), LATE)
 

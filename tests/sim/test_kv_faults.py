@@ -160,9 +160,3 @@ def test_node_that_missed_a_write_does_not_serve_on_the_vote_of_a_corosync_node(
     calls = checked(simulate(plan + client(44, 2, "read")))
     assert calls[1].is_done
     assert reads(calls, 30) == [kv.Error.TIMEOUT, [b"a", b"b"]]
-
-
-def test_store_pauses_while_a_member_runs_the_older_release():
-    plan = THREE + "heal 12\n" + client(1, 1, "put a 0") + "2 leave 3\n2 without 3 13,14,25\n3 start 3\n"
-    plan += client(5, 1, "read") + "6 leave 3\n" + client(7, 1, "put b 0") + "8 without 3 none\n9 start 3\n"
-    assert reads(checked(simulate(plan + client(12, 3, "read"))), 5) == [kv.Error.UNSUPPORTED, [b"a", b"b"]]

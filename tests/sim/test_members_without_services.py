@@ -4,19 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
-from aisexec.services.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.amf.model import NOTHING
-from aisexec.services.definitions.engine import Definitions
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
-from tests.sim.test_amf_stops import FENCE
-from tests.sim.test_what_still_runs import AGENT, PAIR, PROGRAM, service, started
+from tests.sim.test_what_still_runs import AGENT, PROGRAM, service, started
 
 
 def remove_file(cluster, *names):
@@ -63,23 +58,6 @@ def test_voter_and_a_node_with_the_table_cover():
     cluster.settle([1, 2, 3])
     cluster.pass_time(1)
     assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
-
-
-@pytest.mark.parametrize(("last", "more"), [("gamma", {"keys": FENCE}), ("beta", PAIR)])
-def test_upgrade_passes_an_old_member_without_a_file_that_never_reports(monkeypatch, last, more):
-    cluster = remove_file(Failover(service("web", PROGRAM), **more), last).start()
-    cluster.pass_time(5)
-    old = cluster.node(last)
-    old.leave()
-    cluster.pass_time(1)
-    old.missing_services = frozenset({Ledger.id, Definitions.id})
-    old.start()
-    cluster.pass_time(8)
-    monkeypatch.setattr(ConfigMismatch, "send_idle", lambda self: None)
-    upgrade(cluster, "alpha")
-    assert cluster.wait(lambda: cluster.engine().table.may_assign, 10)
-    cluster.pass_time(5)
-    assert events(cluster, "web") == [("runs", 1)]
 
 
 def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited():

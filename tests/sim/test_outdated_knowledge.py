@@ -140,7 +140,7 @@ def test_service_runs_twice_if_stop_times_are_not_compared(outcome, monkeypatch)
 def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
     files = define((1, 2, 3), PROGRAM, 1)
     assert not outcome(EMPTY_TABLE, files)
-    monkeypatch.setattr(Handshake, "start", lambda self, members, without_services: None)
+    monkeypatch.setattr(Handshake, "start", lambda self, members: None)
     assert outcome(EMPTY_TABLE, files)
 
 

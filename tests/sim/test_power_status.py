@@ -7,7 +7,6 @@ import re
 import pytest
 
 from aisexec.icmap import text, u32
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.fence_devices import HANGS
 from aisexec.sim.rehearsal.failures import Failure
@@ -100,12 +99,10 @@ def test_ring_is_not_delayed_if_only_some_of_the_lost_nodes_are_off():
     assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 10)
 
 
-@pytest.mark.parametrize("case", ["corosync", "1.3.4", "command", "maintenance", "fails", "hangs"])
+@pytest.mark.parametrize("case", ["corosync", "command", "maintenance", "fails", "hangs"])
 def test_consensus_timeout_applies_without_a_report(case):
     cluster = configured(3, "/usr/local/sbin/power-off") if case == "command" else configured(3)
     cluster.node("gamma").is_corosync = case == "corosync"
-    if case == "1.3.4":
-        cluster.node("gamma").missing_services = frozenset({Ledger.id})
     running(cluster)
     if case == "maintenance":
         assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"

@@ -60,12 +60,6 @@ def test_corosync_node_votes_but_is_not_taken_for_aisexec() -> None:
     assert Msg.id not in simulation.network.nodes[3].executive.services
 
 
-@pytest.mark.parametrize(("last", "members"), [("", {1}), ("4 without 2 none\n4 leave 2\n6 start 2", {1, 2})])
-def test_node_lacks_a_service_until_it_is_upgraded(last: str, members: set[int]) -> None:
-    simulation = simulated(text(2, last, before=f"0 without 2 {Msg.id}"))
-    assert simulation.network.nodes[1].executive.sync.members_with(Msg.id) == members
-
-
 @pytest.mark.parametrize(
     ("before", "quorum", "winner"),
     [("", "tie_breaker=1", 1), ("", "tie_breaker=2", 2), ("0 votes 2 2", "", 2)],
@@ -107,7 +101,7 @@ def test_job_that_runs_nowhere_is_a_violation() -> None:
         jobs_once.check(history)
 
 
-@pytest.mark.parametrize("step", ["token 1 11", "without 1 2", "without 1 x", "corosync 9", "votes 1 -1"])
+@pytest.mark.parametrize("step", ["token 1 11", "corosync 9", "votes 1 -1"])
 def test_invalid_step_is_refused(step: str) -> None:
     with pytest.raises(PlanError):
         Simulation(parse(text(2, f"0 {step}")), trace=False)

@@ -128,7 +128,7 @@ _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE = 16, 40
 # Flags of a hello, in `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
-# Capability flags that all supported releases set. They must be sent, because release 1.3.4 reads them.
+# Capability flags that all supported releases set. They are part of the wire format.
 _HELLO_CAPABILITIES, _TRACKS_CONFLICTS = 1 | 16 | 32, 1
 # Values and flags of `detail` in CLEAN, FAILED and ATTRIBUTE.
 _LEAVING = 1
@@ -137,10 +137,9 @@ _PERSISTENT, _DELETED, _IF_NEWER = 1, 2, 4
 # Flags of the snapshot entries ASSIGNMENT and NODE.
 _DONE, _MAY_BE_ACTIVE = 1, 2
 _READY, _UNLEASED = 1, 2
-# The parts of `number` in the snapshot entry UNIT, which release 1.3.4 ignores.
+# The parts of `number` in the snapshot entry UNIT.
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
-# Values of `flags` in the CLUSTER entries that carry stamps. Release 1.3.4 refuses unknown kinds of entries,
-# but lets the last CLUSTER entry overwrite the earlier ones.
+# Values of `flags` in the CLUSTER entries that carry stamps.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
 
 

@@ -409,8 +409,8 @@ class Amf(Service):
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
         # A node that is being cut off must not end up with newer commands than those given with quorum.
-        # But release 1.3.4 applies every command, so the members of its ring have to.
-        counts = self._ledger.accepts_commands or not self.table.all_are_current
+        # But a node without a quorum provider applies every command, so the members of its ring have to.
+        counts = self._ledger.accepts_commands or not self.table.all_have_ledger
         if sender == self.context.nodeid:
             self._commands.pending.on_delivered(command, applied=counts)
         if not counts or not apply_command(self.table, command, time):
@@ -505,7 +505,7 @@ class Amf(Service):
         self._dlm_fencing.on_configuration(change)
         # From the transitional configuration on, members may deliver different messages, so units hold still.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
-        self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_are_current
+        self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_have_ledger
         if not self.status.participates:
             self._ledger.on_unreported(self.table.present)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
@@ -528,13 +528,13 @@ class Amf(Service):
         current = self._ledger.with_current_services
         winner, merged, table.present, status.participates = self.sync.agree(current)
         # The members agree on this even without a term, which is not true of the ledger's protocol level.
-        table.merges_settings = table.present <= self.context.members_with(Ledger.id)
+        table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
         if merged and winner is not None:
             self._merge(winner)
-        if not table.merges_settings:  # a snapshot from release 1.3.4 has no stamps
+        if not table.all_have_ledger:
             table.admin_stamps = Stamps(table.admin_time)
             forget_preferences(table)
-        if merged or not table.all_are_current:
+        if merged or not table.all_have_ledger:
             forget_fitness(table)
         self._fitness.forget_reports()
         self.sync.finish()
@@ -542,7 +542,7 @@ class Amf(Service):
             self._ledger.on_reported(set(self.context.members) - self._ledger.busy_members)
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
-        self._handshake.start(awaited, self.sync.members_without_services)
+        self._handshake.start(awaited)
         table.may_assign = False
         self.local.host.notifier.on_membership(table.present)
         self._replicas.on_new_ring()

@@ -214,7 +214,7 @@ class FailbackDue(NamedTuple):
 class TroubleReport(NamedTuple):
     """A unit keeps its assignments although it has a problem, or the problem is over (an empty `reason`).
 
-    Only the health model reads this, so it does not matter that release 1.3.4 takes it for `Continue`.
+    Only the health model reads this.
     """
 
     unit: int

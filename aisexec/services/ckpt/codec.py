@@ -1,4 +1,4 @@
-"""Encodes and decodes the messages of the checkpoint service, in the format of release 1.3.4.
+"""Encodes and decodes the messages of the checkpoint service.
 
 Decoders raise BadMessageError for malformed input. The fast path in _overwrites.pyx has its own copy of
 CKPT_OP. The journal also uses this encoding for checkpoint metadata (`Head`).
@@ -194,19 +194,15 @@ def pack_digest(digest: Digest) -> bytes:
     return head + nodes + opens + _DIGEST_END.pack(digest.quorate, digest.changes_hash, PROTOCOL_VERSION)
 
 
-def unpack_digest(body: Buffer) -> Digest | None:
-    """Decode a digest. Return None if it comes from an outdated release."""
+def unpack_digest(body: Buffer) -> Digest:
+    """Decode a digest."""
     heads_hash, serial, node_count, open_count = _DIGEST.unpack(payload(body, 0, _DIGEST.size))
     if serial > SERIAL_MAX:
         raise BadMessageError(f"serial number {serial} is out of range")
     nodes = payload(body, _DIGEST.size, 4 * node_count)
     opens = payload(body, _DIGEST.size + len(nodes), open_count * _OPEN.size)
     end = _DIGEST.size + len(nodes) + len(opens)
-    if len(body) < end + _DIGEST_END.size:
-        return None
-    quorate, changes_hash, version = _DIGEST_END.unpack_from(body, end)
-    if version < PROTOCOL_VERSION:
-        return None
+    quorate, changes_hash, _ = _DIGEST_END.unpack(payload(body, end, _DIGEST_END.size))
     members = frozenset(struct.unpack(f"<{node_count}I", nodes))
     counts = {CheckpointId(nodeid, number): count for nodeid, number, count in _OPEN.iter_unpack(opens)}
     return Digest(heads_hash, serial, members, counts, quorate, changes_hash)

@@ -131,12 +131,8 @@ class Exchange:
             self._bodies[nodeid] = b"" if too_long else bytes(body)
         else:
             self._digests[nodeid] = EMPTY_DIGEST  # stays if the digest is malformed
-            digest = EMPTY_DIGEST if too_long else codec.unpack_digest(body)
-            if digest is None:
-                del self._digests[nodeid]
-                self._context.refuse_outdated(nodeid)
-            else:
-                self._digests[nodeid] = digest
+            if not too_long:
+                self._digests[nodeid] = codec.unpack_digest(body)
         if too_long:
             raise AnomalyError(f"checkpoint metadata exceeds the sync limit of {CKPT_SYNC_BYTES_MAX} bytes")
 

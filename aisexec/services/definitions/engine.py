@@ -45,8 +45,6 @@ class Definitions(Service):
         """The generation of `_held`."""
         self._agreed = NO_VERSION
         """The version that the ring uses."""
-        self.is_shared = True
-        """False while a member runs a release without this service."""
         self._is_authenticated = context.options.authenticated
         self._is_synchronised = False
         self._is_reload_requested = False
@@ -130,12 +128,9 @@ class Definitions(Service):
         """
         self._file, self._committed = document_of(new.options.amf), committed
         self._is_authenticated &= new.options.authenticated
-        if not self.is_shared:
-            self._held = self._file
-            self._persist()
         self.context.reconfigure(replace(new, options=replace(new.options, amf=self._held.cluster)))
         self._is_reload_requested = True
-        if self.is_shared and self._is_synchronised and self._file.fingerprint == self._agreed.fingerprint:
+        if self._is_synchronised and self._file.fingerprint == self._agreed.fingerprint:
             self._use(self._agreed.generation, self._file)
         self._vote_if_due()
 
@@ -173,8 +168,7 @@ class Definitions(Service):
 
     @property
     def wants_token(self) -> bool:
-        is_voting = self.is_shared and self._is_synchronised
-        return is_voting and self._sent_vote != (self._file.fingerprint, self._is_in_favour)
+        return self._is_synchronised and self._sent_vote != (self._file.fingerprint, self._is_in_favour)
 
     def _vote_if_due(self) -> None:
         if self.wants_token:
@@ -242,13 +236,7 @@ class Definitions(Service):
             self._exchange = Exchange(self.context.nodeid, own, self._held, self._file, copies=copies)
         return self._exchange
 
-    @property
-    def _all_take_part(self) -> bool:
-        return self.context.members_with(SERVICE) == self.context.aisexec_members
-
     def sync_process(self) -> bool:
-        if not self._all_take_part:
-            return True
         return self._current_exchange().send_next(self.context.aisexec_members, self.context.multicast)
 
     def _on_announce(self, sender: int, data: bytes) -> None:
@@ -262,11 +250,6 @@ class Definitions(Service):
 
     def sync_activate(self) -> None:
         exchange, self._exchange = self._current_exchange(), None
-        self.is_shared = self._all_take_part
-        if not self.is_shared:
-            self._agreed = NO_VERSION if self._agreed.is_removal else self._agreed
-            self._use(0, self._file)
-            return
         self._agreed = exchange.winner
         for nodeid, announced in exchange.announcements.items():
             self._votes[nodeid] = Vote(self._ring_seq, 0, announced.file, is_in_favour=False)

@@ -50,7 +50,6 @@ from aisexec.services.distribution.messages import (
     Want,
 )
 from aisexec.services.distribution.round import Round, base_of, node_names
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import (
     AMF_CONF,
@@ -88,10 +87,9 @@ class Distribution(Service):
     subsystem: ClassVar[str] = "CFG"
     socket: ClassVar[str | None] = SOCKET
 
-    def __init__(self, context: Context, definitions: Definitions, ledger: Ledger) -> None:
+    def __init__(self, context: Context, definitions: Definitions) -> None:
         super().__init__(context)
         self._definitions = definitions
-        self._ledger = ledger
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
         self.catalogue = Catalogue(context, self._load, self._report_installed)
@@ -105,10 +103,8 @@ class Distribution(Service):
         self._is_copy_in_flight = False
 
     @classmethod
-    def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
-        if Definitions.id not in others:
-            return None
-        return cls(context, cast("Definitions", others[Definitions.id]), cast("Ledger", others[Ledger.id]))
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Definitions", others[Definitions.id]))
 
     def start(self) -> None:
         self.catalogue.restore()
@@ -161,10 +157,6 @@ class Distribution(Service):
         advice = "which cannot receive files. Finish the upgrade first."
         if others := set(context.members) - context.aisexec_members:
             return f"The cluster has corosync on {', '.join(node_names(context, others))}, {advice}"
-        if others := set(context.members) - context.members_with(Definitions.id):
-            return f"The cluster has aisexec 1.3.4 on {', '.join(node_names(context, others))}, {advice}"
-        if context.options.votequorum and self._ledger.term is not None and self._ledger.level < 1:
-            return f"A node that is down last ran aisexec 1.3.4, {advice}"
         return ""
 
     def change(self, change: Change, answer: Callable[[Outcome], None]) -> None:

@@ -1,4 +1,4 @@
-"""Encodes the messages of the durable-state service, and the journal's view record, as 1.3.4 does."""
+"""Encodes the messages of the durable-state service, and the journal's view record."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
 
 VERSION_MARKER: Final = 0
-"""A node id that no node has. Since 1.3.4 every STATUS lists it among the nodes that are off."""
+"""A node id that no node has. Release 1.4.0 refuses a STATUS that does not list it as off."""
 
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""
@@ -70,19 +70,14 @@ def pack_status(ring_seq: int, status: Status) -> bytes:
     return DURABLE_STATUS.pack(_StatusHeader(header, ring_seq)) + body
 
 
-def unpack_status(message: bytes) -> tuple[int, Status | None]:
-    """Return the ring sequence number and the content of a STATUS message. Raises BadMessageError.
-
-    The content is None if the sender is older than 1.3.4.
-    """
+def unpack_status(message: bytes) -> tuple[int, Status]:
+    """Return the ring sequence number and the content of a STATUS message. Raises BadMessageError."""
     ring_seq = DURABLE_STATUS.unpack(message).ring_seq
     read = _Reader(memoryview(message)[DURABLE_STATUS.size :])
     time, quorate, wanted, forced, failing, complete, position, kept_quorum = read.some(8)
     off = frozenset(read.list())
     voters = _read_voters(read)
     view = _read_view(read) if read.more else None
-    if VERSION_MARKER not in off:
-        return ring_seq, None
     replica = ReplicaStatus(view, bool(complete), position, bool(kept_quorum), off - {VERSION_MARKER})
     return ring_seq, Status(replica, voters, time, *map(bool, (quorate, wanted, forced, failing)))
 

@@ -290,9 +290,7 @@ class Durable(Service):
         ring_seq, status = codec.unpack_status(message)
         if ring_seq != self._ring_seq:
             return
-        if status is None:
-            self.context.refuse_outdated(nodeid)
-        elif self._synchronised:
+        if self._synchronised:
             self._status_in_flight -= nodeid == self.context.nodeid and self._status_in_flight > 0
             self._note_writable()
             self._agreement.on_status(nodeid, status)

@@ -1,4 +1,4 @@
-"""The wire encoding of the event service's messages. It is byte for byte that of release 1.3.4."""
+"""The wire encoding of the event service's messages."""
 
 from __future__ import annotations
 
@@ -217,12 +217,10 @@ def _pack_channels(channels: Iterable[KnownChannel]) -> bytes:
     )
 
 
-def unpack_state(message: bytes) -> State | None:
-    """Decode a State, or return None for the encoding of release 0.1.0, which has no EvtPast."""
+def unpack_state(message: bytes) -> State:
+    """Decode a State."""
     head = EVT_STATE.unpack(message)
     channels, end = _unpack_channels(message, EVT_STATE.size, head.channels, ended=False)
-    if end == len(message):
-        return None
     past = EVT_PAST.unpack(message, end)
     ended, _ = _unpack_channels(message, end + EVT_PAST.size, past.ended, ended=True)
     return State(head.digest, channels + ended, past.quorate_ring)

@@ -227,11 +227,7 @@ class Evt(Service):
         )
 
     def _on_state(self, nodeid: int, message: bytes) -> None:
-        state = codec.unpack_state(message)
-        if state is None:
-            self.context.refuse_outdated(nodeid)
-        else:
-            self._exchange.receive(nodeid, state)
+        self._exchange.receive(nodeid, codec.unpack_state(message))
 
     def sync_activate(self) -> None:
         """Install the merged channel table, which is the same on all members."""

@@ -33,7 +33,6 @@ from aisexec.services.kv.store import Stamp
 from aisexec.services.kv.transfer import Have, Receiver, choose_sender, parts_of
 from aisexec.services.kv.validation import validate
 from aisexec.services.kv.watches import Caller
-from aisexec.services.ledger.control import LEVEL_KEY
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.outbox import Outbox
 from aisexec.services.part_sender import PartSender
@@ -142,11 +141,6 @@ class KeyValue(KeyValueSocket):
         return self.context.members_with(Durable.id)
 
     @property
-    def _has_older_member(self) -> bool:
-        """True if a member runs release 1.3.4, which has durable state, but no ledger and no store."""
-        return not self._nodes <= self.context.members_with(Ledger.id)
-
-    @property
     def _is_serving(self) -> bool:
         return self._phase is Phase.EQUAL and self._durable.is_writable
 
@@ -169,10 +163,6 @@ class KeyValue(KeyValueSocket):
     def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
         if not self.context.quorate:
             raise RefusedError(Error.NO_QUORUM)
-        # An absent node that runs 1.3.4 could later count as having a store that it has never held.
-        is_upgrading = not self.replica.store.stamp.calls and self.context.map.number(LEVEL_KEY) == 0
-        if is_upgrading or self._has_older_member:
-            raise RefusedError(Error.UNSUPPORTED)
         other = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
         self._clients.calls.add(caller, request, Function.WRITE if kv.may_write(request) else other, body)
         if not self._durable.is_writable:
@@ -339,7 +329,7 @@ class KeyValue(KeyValueSocket):
 
     @property
     def is_complete(self) -> bool:
-        return self._phase is Phase.EQUAL or self._has_older_member
+        return self._phase is Phase.EQUAL
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
         self.replica.persistence.load(entries)
@@ -360,7 +350,7 @@ class KeyValue(KeyValueSocket):
         if self._phase is Phase.EQUAL:
             self.replica.timers.restart(self.replica.store.leases)
             self._send_calls()
-        elif self._phase is Phase.WAITING and not self._has_older_member:
+        elif self._phase is Phase.WAITING:
             self._phase, self._sources = Phase.COMPARING, self._durable.view_members
             store, self._outbox.closed = self.replica.store, False
             have = HAVE.pack(*store.stamp, store.history.compacted)

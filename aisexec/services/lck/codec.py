@@ -1,4 +1,4 @@
-"""Wire encodings of the lock service's messages, compatible with release 1.3.4.
+"""Wire encodings of the lock service's messages.
 
 All operations share one layout, LCK_OP, whose generic fields each operation uses in its own way. Decoders
 expect at least LCK_OP.size bytes, which the dispatcher checks. They raise AnomalyError or ShortBufferError
@@ -211,7 +211,7 @@ def decode_leave(data: bytes) -> Leave:
 
 
 def decode_set_claim(data: bytes) -> SetClaim:
-    """Decode a SetClaim. An unknown claim value counts as EVERYTHING, as it does on 1.3.4 peers."""
+    """Decode a SetClaim. An unknown claim value counts as EVERYTHING, as it does in release 1.4.0."""
     op = _OP.unpack_from(data)
     return SetClaim(op[_TIME], op[_SERIAL], _CLAIMS.get(op[_DETAIL], Claim.EVERYTHING), op[_NODEID])
 

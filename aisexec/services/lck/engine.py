@@ -326,7 +326,7 @@ class Lck(Service):
         if allowed and not own and self._ledger.has_provider:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._lease.valid = allowed
-        # Release 1.3.4 lacks rule SHARED, and all members must compute the same table.
+        # A member without a ledger lacks rule SHARED, and all members must compute the same table.
         upgrades = not table.present <= self._ledger.members
         table.set_granting(message.time, allowed=allowed, own=own, upgrades=upgrades)
         if allowed:
@@ -351,7 +351,7 @@ class Lck(Service):
     def _expire_released(self) -> None:
         """Multicast ExpireNode for each lost node that the ledger has released."""
         table, ledger = self.table, self._ledger
-        # A coordinator of release 1.3.4 does not hear of the proofs that the ledger has.
+        # A coordinator without a quorum provider does not hear of the proofs that the ledger has.
         is_sender = self.context.nodeid == min(table.present & ledger.members, default=None)
         for nodeid in sorted(self._lost - self._expiring) if is_sender and table.grants_everything else ():
             if ledger.is_released(nodeid, Use.LOCKS):

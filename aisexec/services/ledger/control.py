@@ -69,7 +69,6 @@ class Control(Explanations):
         """Fence the nodes that some service waits for, and set the timer for the next lease that expires."""
         context, term = self.context, self.term
         starts = dict(self._fence_candidates(term)) if term is not None else {}
-        # A node of release 1.3.4 fences by itself if it has the lowest id.
         unable = {one for one in self.members if Policy.FENCE not in self._policy_of(one)}
         unable |= set(filter(self._is_to_be_removed, self._failed_stops))
         is_fencer = context.nodeid == min(context.aisexec_members - unable, default=None)

@@ -422,7 +422,7 @@ class Ledger(OwnRecord):
         context, hellos, memory = self.context, self._hellos, self.memory
         self._phase = Phase.EXCHANGED
         self.with_current_tables = self.with_current_services = frozenset[int]()
-        by_epochs = not context.aisexec_members <= self.members  # as release 1.3.4 always goes
+        by_epochs = not context.aisexec_members <= self.members  # a member has no quorum provider
         for nodeid in suspected_by_witnesses(hellos, memory.term_id, by_epochs=by_epochs):
             memory.suspect(nodeid)  # rule UNITE: tables are merged even if the ring gets no term
         differ = needs_current_tables(hellos)

@@ -11,7 +11,7 @@ from aisexec.services.ledger.voters import VoterSet
 SERVICE: Final = 13
 
 LEVEL: Final = 1
-"""The protocol level of this release. Release 1.3.4, which has no ledger, has level 0."""
+"""The protocol level of this release. A node without a ledger has level 0."""
 
 UNLISTED: Final = 0
 """The node id that stands for voters which are expected but are not in the nodelist."""
@@ -86,7 +86,7 @@ class Record(NamedTuple):
     voters_digest: int = 0
     """Identifies its voters. Zero means that they are unknown."""
     is_reverted: bool = False
-    """True if it has had a ledger, and has since been removed, or rolled back to corosync or 1.3.4."""
+    """True if it has had a ledger, and has since been removed, or rolled back to corosync."""
 
     @property
     def has_ledger(self) -> bool:

@@ -71,20 +71,12 @@ class OwnRecord(Control):
             return self._covers(disks)
         # Nodes that a reload has added since have no record, so they must be unable to take over by time.
         are_added_harmless = own.nodes <= term.members or own.two_node or own.covers(term.members)
-        return (are_added_harmless and all(map(self._will_know, term.members - disks))) or self._covers(disks)
+        return (are_added_harmless and term.members <= disks) or self._covers(disks)
 
     def _covers(self, nodes: Set[int]) -> bool:
         term = self.memory.term
         known = [voters(self.context), *(() if term is None else [term.voters])]
         return cautious_voters(most_cautious(known), self._leases.records).covers(nodes)
-
-    def _will_know(self, nodeid: int) -> bool:
-        """Return True for a member that runs 1.3.4, which has the same lease and stores maintenance itself.
-
-        Rule MIGRATION: a node that comes from corosync, or returns to an old ledger file, knows neither.
-        """
-        record = self._leases.records.get(nodeid)
-        return nodeid not in self.members and record is not None and not (record.level or record.is_reverted)
 
     @property
     def wants_unleased(self) -> bool:

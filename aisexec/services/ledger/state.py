@@ -166,7 +166,7 @@ class LedgerState(Service):
         return votes < min([known.needed, *filter(None, lowest)])
 
     def has_ledger(self, nodeid: int) -> bool:
-        """Return True if a node is known to announce its own record, which release 1.3.4 does not."""
+        """Return True if a node is known to announce its own record."""
         return self._leases.records.get(nodeid, Record()).has_ledger
 
     def _policy_of(self, nodeid: int) -> Policy:

@@ -47,9 +47,9 @@ class Ring:
     """The membership and configuration under which a term begins."""
 
     members: frozenset[int]
-    """All members, including those that run corosync or a release without a ledger."""
+    """All members, including those that run corosync or have no quorum provider."""
     without_ledger: frozenset[int]
-    """The members that run aisexec, but have no ledger."""
+    """The members that run aisexec, but have no quorum provider and so no ledger."""
     voters: VoterSet
     default: Record
     """The record that is assumed for a node that has not announced one."""
@@ -187,7 +187,7 @@ def _kept_records(known: Mapping[int, Record], nodes: Set[int], ring: Ring) -> d
     for nodeid in nodes & known.keys():
         old = known[nodeid]
         if old.level or old.is_reverted:
-            # Only a member that runs 1.3.4 lowers the cluster's protocol level.
+            # Only a member without a quorum provider lowers the cluster's protocol level.
             new = ring.default if nodeid in ring.without_ledger else Record(level=LEVEL)
             lease_ms, unleased = max(old.lease_ms, ring.default.lease_ms), old.unleased | new.unleased
             records[nodeid] = new._replace(
@@ -210,7 +210,7 @@ def _lost_ledgers(hellos: Mapping[int, Hello], ring: Ring) -> set[int]:
 def suspected_by_witnesses(hellos: Mapping[int, Hello], term: TermId, *, by_epochs: bool) -> set[int]:
     """Rule UNITE: return the suspects of all witnesses of a term whose table may win.
 
-    A complete table wins against the others, unless the merge goes `by_epochs`, as with release 1.3.4.
+    A complete table wins against the others, unless the merge goes `by_epochs`.
     """
     witnesses = {nodeid for nodeid, hello in hellos.items() if hello.last_term == term != NO_TERM}
     if not by_epochs:
@@ -285,7 +285,7 @@ def _knowledge(
     included one of them if they cover.
     """
     coordinator = hellos[min(hellos)]
-    # Rule TABLE. Release 1.3.4 always goes by the epochs.
+    # Rule TABLE. A member without a ledger always goes by the epochs.
     if needs_current_tables(hellos) and (ring.without_ledger or not with_current_tables(hellos, voters)):
         return Knowledge.BLIND, coordinator
     witnesses: dict[TermId, set[int]] = {}

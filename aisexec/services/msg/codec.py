@@ -1,4 +1,4 @@
-"""The wire encoding of the message service's messages, which is identical to that of release 1.3.4.
+"""The wire encoding of the message service's messages.
 
 Decoders raise AnomalyError, BadMessageError or ShortBufferError for malformed input.
 """
@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.base import AnomalyError
-from aisexec.services.exchange import Exchange, Origin, State, unpack_state
+from aisexec.services.exchange import Exchange, Origin, State
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.msg import messages as m
 from aisexec.services.msg.incarnations import SerialRange
@@ -25,7 +25,7 @@ from aisexec_ipc.layouts.msg import MSG_ATTRIBUTES, MSG_THRESHOLDS, PRIORITIES, 
 from aisexec_ipc.layouts.sa import NAME_MAX
 
 PROTOCOL_VERSION: Final = 3
-"""The version of the merge rules. Releases before 1.3.4 announce a lower one, and are refused."""
+"""The version of the merge rules. Release 1.4.0 refuses a node that announces a lower one."""
 
 PID_MAX: Final = 2**32 - 1
 
@@ -314,11 +314,6 @@ def _contents(message: bytes) -> Iterator[m.Content]:
 def state_head(ring_seq: int, wall_time: int, origin: Origin) -> State:
     """Return the header for this node's STATE messages."""
     return State(ring_seq, PROTOCOL_VERSION, wall_time, origin)
-
-
-def protocol_version(message: bytes) -> int:
-    """Return the protocol version that a STATE message announces."""
-    return unpack_state(message)[0].quorate_ring
 
 
 def newest_wall_time(exchange: Exchange[m.Entry]) -> int:

@@ -25,7 +25,6 @@ from aisexec.services.base import AnomalyError, Client, Context, Message, Reques
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Origin
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.msg import codec
 from aisexec.services.msg.capacity import Capacity
 from aisexec.services.msg.codec import Function
@@ -47,7 +46,6 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
-from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import SERVICE_NAME
 
 
@@ -72,11 +70,7 @@ class Msg(Service):
     syncs: ClassVar[bool] = True
 
     def __init__(
-        self,
-        context: Context,
-        publisher: Evt | None = None,
-        durable: Durable | None = None,
-        ledger: Ledger | None = None,
+        self, context: Context, publisher: Evt | None = None, durable: Durable | None = None
     ) -> None:
         super().__init__(context)
         self.table = table = Table()
@@ -90,9 +84,8 @@ class Msg(Service):
         self._expiry = Expiry(context, table, self._submit_expiry)
         self._transfer = Transfer(context, table)
         capacity = Capacity(context, publisher)
-        self._ledger = ledger
         self.work = work = Replica(context, table, self._outbox, self._transfer, self._persistence)
-        self._work_calls = WorkRequests(context, table, self._outbox, calls, work, self._check_level)
+        self._work_calls = WorkRequests(context, table, self._outbox, calls, work)
         self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity, work)
         self._mode = Mode.SYNCHRONISING
         self._synchronised_ring = 0
@@ -104,14 +97,7 @@ class Msg(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         """Create the service. It needs the event service for capacity notifications."""
         durable = cast("Durable | None", others.get(Durable.id))
-        ledger = cast("Ledger", others[Ledger.id]) if context.options.votequorum else None
-        return cls(context, cast("Evt", others[Evt.id]), durable, ledger)
-
-    def _check_level(self) -> CsError:
-        """Return NOT_SUPPORTED while a node runs release 1.3.4, and TRY_AGAIN while that is unknown."""
-        if self._ledger is None or self._ledger.level >= 1:
-            return CsError.OK
-        return CsError.TRY_AGAIN if self._ledger.term is None else CsError.NOT_SUPPORTED
+        return cls(context, cast("Evt", others[Evt.id]), durable)
 
     def _on_writable(self) -> None:
         """Resume the readers and workers of durable queues."""
@@ -234,8 +220,7 @@ class Msg(Service):
     def _submit_expiry(self, queue: Queue) -> None:
         """Multicast a queue's expiry, if possible now. The expiry timer retries until the queue is gone."""
         if not (self._outbox.closed or self._operations.is_blocked(queue) or queue.has_durable_messages):
-            keeps_unread = queue.durable and self._check_level() is CsError.OK
-            self.calls.submit(Expire(queue.key, queue.close_time, keeps_unread))
+            self.calls.submit(Expire(queue.key, queue.close_time, keeps_unread=queue.durable))
 
     # ------------------------------------------------------------- synchronisation
 
@@ -266,11 +251,7 @@ class Msg(Service):
     def _on_state(self, nodeid: int, message: bytes) -> None:
         if nodeid not in self.context.members_with(SERVICE):
             raise AnomalyError("queue snapshot from a node that is not a member with the message service")
-        # This check rejects every release before 1.3.4.
-        if codec.protocol_version(message) < codec.PROTOCOL_VERSION:
-            self.context.refuse_outdated(nodeid)
-        else:
-            self._sync.on_state(nodeid, message)
+        self._sync.on_state(nodeid, message)
 
     def sync_activate(self) -> None:
         """Install the merged table, and close the queues of departed nodes."""

@@ -68,7 +68,7 @@ class Expire(NamedTuple):
     queue: Key
     close_time: int
     keeps_unread: bool = False
-    """True if a durable queue with messages stays. It is set only when no node runs release 1.3.4."""
+    """True if a durable queue with messages stays."""
 
 
 class GroupCreate(NamedTuple):

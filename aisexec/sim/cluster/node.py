@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -34,7 +35,7 @@ from aisexec.sim.cluster.history import (
 )
 from aisexec.sim.cluster.machine import SimulatedMachine
 from aisexec.sim.cluster.programs import SimulatedPrograms
-from aisexec.sim.cluster.releases import AISEXEC_SERVICES, CorosyncExecutive, without_services
+from aisexec.sim.cluster.releases import CorosyncExecutive, corosync_services, own_files
 from aisexec.sim.cluster.sizes import sizes
 from aisexec.sim.cluster.token_watch import TokenWatch
 from aisexec.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
@@ -97,8 +98,8 @@ class Node:
         self._learned: Mapping[int, str] = {}
         self.config_files = ConfigFiles()
         self.is_corosync = False
-        self.missing_services: frozenset[int] = frozenset()
-        """The ids of the services that the node's next incarnation leaves out."""
+        self.uses_own_file = False
+        """True if the node takes no part in agreeing on amf.conf. It must be the same on all nodes."""
         self._ring_seqs: list[int] = []
         """The numbers that were written to the ring id file, oldest first."""
         self._is_rewound = False
@@ -183,7 +184,8 @@ class Node:
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
         self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
         kind = CorosyncExecutive if self.is_corosync else WatchedExecutive
-        with without_services(AISEXEC_SERVICES if self.is_corosync else self.missing_services):
+        files = own_files() if self.uses_own_file else nullcontext()
+        with corosync_services() if self.is_corosync else files:
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
         self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
         self._make_process()

@@ -1,9 +1,9 @@
-"""Builds the executive of a node that runs other software: corosync, or a release with fewer services."""
+"""Builds the executives of simulated nodes: those that run corosync, and those that use their own files."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Set
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from typing import ClassVar, Final
 from unittest.mock import patch
 
@@ -11,15 +11,12 @@ from aisexec.services import registry
 from aisexec.services.base import Context, Message, Service
 from aisexec.services.definitions.engine import Definitions
 from aisexec.services.evs.engine import Evs
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
+from aisexec.services.reload import Reload
 from aisexec.sim.cluster.watched import WatchedExecutive
 
 COROSYNC_SERVICES: Final = range(8)
 """The ids of corosync's services: cmap, cfg, cpg, quorum, pload, votequorum, mon and wd."""
-
-AISEXEC_SERVICES: Final = frozenset(kind.id for kind in registry.SERVICES if kind.id not in COROSYNC_SERVICES)
-"""The ids of the services that corosync lacks."""
 
 
 class _AbsentEvs(Evs):
@@ -32,33 +29,47 @@ class _AbsentEvs(Evs):
         return {}
 
 
-class _AbsentLedger(Ledger):
-    """A stand-in for the ledger, so that AMF reports to the other nodes as it does in release 1.3.4."""
-
-    @property
-    def is_deciding(self) -> bool:
-        return False
-
-
 @contextmanager
-def without_services(ids: Set[int]) -> Iterator[None]:
-    """Leave the given services out of the executives that are built in this context.
-
-    A service that others require is still created, but gets no events and is in no service list.
-    """
-    kinds = tuple(kind for kind in registry.SERVICES if kind is not Definitions or kind.id not in ids)
-    if Ledger.id in ids:
-        kinds = tuple(_AbsentLedger if kind is Ledger else kind for kind in kinds)
+def corosync_services() -> Iterator[None]:
+    """Give only corosync's services to the executives that are built in this context."""
 
     def make_services(context_for: Callable[[str], Context]) -> dict[int, Service]:
-        with patch.object(registry, "SERVICES", kinds):
-            made = {n: one for n, one in registry.make_services(context_for).items() if n not in ids}
-        if Evs.id in ids:
-            made[Evs.id] = _AbsentEvs(context_for(Evs.subsystem))
-        return made
+        made = {n: one for n, one in registry.make_services(context_for).items() if n in COROSYNC_SERVICES}
+        return made | {Evs.id: _AbsentEvs(context_for(Evs.subsystem))}
 
-    with patch("aisexec.node.executive.make_services", make_services) if ids else nullcontext():
+    with patch("aisexec.node.executive.make_services", make_services):
         yield
+
+
+class _SilentDefinitions(Definitions):
+    """Is in the service list, so that no member is refused, but neither exchanges definitions nor votes."""
+
+    def sync_process(self) -> bool:
+        return True
+
+    def sync_activate(self) -> None:
+        pass
+
+    def on_synchronised(self) -> None:
+        pass
+
+
+class _UncheckedReload(Reload):
+    """Applies the node's own file without comparing it with the other nodes' files."""
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, None)
+
+
+def own_files() -> AbstractContextManager[object]:
+    """Make the executives that are built in this context use their own amf.conf, whatever the others use.
+
+    Real nodes differ only if one cannot obtain the cluster's definitions. This fault tests AMF's mismatch
+    rules far more often.
+    """
+    replaced = {Definitions.id: _SilentDefinitions, Reload.id: _UncheckedReload}
+    return patch.object(registry, "SERVICES", tuple(replaced.get(one.id, one) for one in registry.SERVICES))
 
 
 class CorosyncExecutive(WatchedExecutive):

@@ -10,7 +10,6 @@ from typing import Any
 from aisexec.sim.cluster.history import NetworkFault
 from aisexec.sim.cluster.knet import KnetNetwork
 from aisexec.sim.cluster.network import Fault, Network
-from aisexec.sim.cluster.releases import COROSYNC_SERVICES
 from aisexec.sim.plans.plan import SERVICE_VERBS, Plan, PlanError, Step, check_argument, parameters
 from aisexec.sim.programs.program import Program
 from aisexec.sim.services.amf.cluster import EDITIONS, edited
@@ -218,18 +217,10 @@ class StepRunner:
             raise ValueError(f"FACTOR must be between 1 and {TOKEN_FACTOR_MAX:g}")
         return lambda: node.scale_token(factor)
 
-    def _without(self, step: Step) -> Callable[[], None]:
-        node, listed = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
-        ids = frozenset(() if listed == "none" else map(int, listed.split(",")))
-        if not ids.isdisjoint(COROSYNC_SERVICES):
-            raise ValueError(f"every node needs the services 0 to {COROSYNC_SERVICES[-1]}")
-
-        def act() -> None:
-            node.missing_services = ids
-
-        if not step.at:
-            act()  # now, so that it precedes the node's start at time 0
-        return act
+    def _own_files(self, step: Step) -> Callable[[], None]:
+        for node in self.network.nodes.values():
+            node.uses_own_file = True  # now, so that it precedes the starts at time 0
+        return lambda: None
 
     def _edit(self, step: Step) -> Callable[[], None]:
         node, edition = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
@@ -359,7 +350,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "corosync": StepRunner._for_whole_run,
     "votes": StepRunner._for_whole_run,
     "token": StepRunner._token,
-    "without": StepRunner._without,
+    "own-files": StepRunner._own_files,
     "edit": StepRunner._edit,
     "reload": StepRunner._reload,
     "rekey": StepRunner._rekey,

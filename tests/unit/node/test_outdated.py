@@ -4,7 +4,6 @@ import pytest
 
 from aisexec.node import outdated
 from aisexec.node.effects import Shutdown
-from aisexec.totem.types import Configuration, RingId
 from tests.unit.node.test_executive import SingleNode
 
 
@@ -22,21 +21,6 @@ from tests.unit.node.test_executive import SingleNode
 def test_side_that_served_clients_stays(peer_serves, we_serve, came_along, members, stays):
     found = outdated.stays(peer_serves=peer_serves, we_serve=we_serve, came_along=came_along, members=members)
     assert found is stays
-
-
-def test_synchronisation_never_completes_after_a_refusal():
-    node = SingleNode().start()
-    executive = node.executive
-    ring = RingId(1, 1 << 20)
-    executive.configuration(Configuration(True, (1,), (), (), ring))
-    executive.configuration(Configuration(False, (1,), (), (), ring))
-    executive.refuse_outdated(2)
-    node.turn()
-    assert executive.sync.running
-    assert [line for line in node.lines() if "older than 1.3.4" in line] == [
-        outdated.explanation(2, expelled=True)
-    ]
-    assert not any(isinstance(effect, Shutdown) for effect in node.effects)
 
 
 def test_expelled_node_logs_the_reason_and_exits():

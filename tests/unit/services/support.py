@@ -64,7 +64,6 @@ class StageContext:
         self.stored_votes: list[int] = []
         self.token_wanted = False
         self.condemned: list[tuple[int, str]] = []
-        self.outdated: list[int] = []
         self.known_off: list[int] = []
         self.awaited_nodes = frozenset[int]()
 
@@ -94,9 +93,6 @@ class StageContext:
 
     def members_with(self, service: int) -> frozenset[int]:
         return self.aisexec_members
-
-    def refuse_outdated(self, nodeid: int) -> None:
-        self.outdated.append(nodeid)
 
     def reaches(self, nodeid: int) -> bool:
         return nodeid in self.reached

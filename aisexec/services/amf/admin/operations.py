@@ -108,7 +108,7 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
 
 def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
     """Return why a move would stop a service that runs `with` this one, and so be undone at once, or ""."""
-    if not table.all_are_current:
+    if not table.all_have_ledger:
         return ""
     able = {follower.number for follower, problem in follower_problems(table, source) if not problem}
     for follower, problem in follower_problems(table, destination, is_retry=True):

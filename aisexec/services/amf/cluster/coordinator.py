@@ -58,9 +58,7 @@ class Coordinator:
             # Keeping what already runs depends only on the ledger, so every member renews its lease.
             self._service_lease.lease.valid = status.participates
             self._service_lease.start_if_needed()
-            if not self._handshake.is_lease_due:
-                return
-            claim = Claim.OWN
+            return
         if status.is_coordinator:
             self._announced = claim
             self._send(Go(status.ring_seq, claim))

@@ -121,7 +121,7 @@ class ReplicaKeeper:
         """Send the report and the changes of records that are due, and clear local replicas for promotion."""
         status, table = self._status, self._status.table
         if self._groups and status.synchronised and status.participates:
-            if table.merges_settings:
+            if table.all_have_ledger:
                 self._note_disk()
                 self._send_report()
             else:
@@ -266,7 +266,7 @@ class ReplicaKeeper:
         return advanced == record
 
     def _withdraw_records(self) -> None:
-        """Delete the records while a member has release 1.3.4, which promotes without updating them."""
+        """Delete the records while a member has no ledger, and so promotes without updating them."""
         table = self._status.table
         for group in self._groups:
             if self._ledger.term is not None:

@@ -13,7 +13,6 @@ from aisexec.services.amf.messages import SERVICE, SnapshotEntry
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.base import Context
 from aisexec.services.cmap.runtime_keys import FORCE_GATHER
-from aisexec.services.definitions.messages import SERVICE as DEFINITIONS
 from aisexec.services.exchange import Exchange, Origin, State, Version
 from aisexec.services.messages import exec_id
 from aisexec.services.timers import Alarm
@@ -108,21 +107,13 @@ class TableSync:
         self._record_mismatches(digests, agreed)
         return Agreement(winner, len(versions) > 1, present, self._digest == agreed)
 
-    @property
-    def members_without_services(self) -> Set[int]:
-        """The members that have announced in the last exchange an amf.conf that is missing or empty."""
-        return {one for one, state in self._exchange.announcements.items() if state.latest == NOTHING.digest}
-
     def _candidates(
         self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
     ) -> Sequence[Version[SnapshotEntry]]:
         """Return the versions that may win. A table without services never outvotes one that has them.
 
-        The definitions service has already applied any removal of all services. Release 1.3.4 lacks both
-        that service and this rule.
+        The definitions service has already applied any removal of all services.
         """
-        if not self._context.members_with(SERVICE) <= self._context.members_with(DEFINITIONS):
-            return versions
         return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
 
     def finish(self) -> None:

@@ -100,7 +100,7 @@ class Takeover:
     def on_new_ring(self, lost: Set[int]) -> None:
         """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
         table = self._status.table
-        if not table.all_are_current:  # a snapshot from release 1.3.4 has no leftovers
+        if not table.all_have_ledger:
             table.leftovers.clear()
         if not self.ledger.has_provider:  # lost nodes are released at once
             table.leftovers &= table.present
@@ -128,7 +128,7 @@ class Takeover:
             return False
         if nodeid in self._context.members:
             return nodeid in self.idle or nodeid not in self._context.aisexec_members
-        # The table also knows of maintenance on nodes of release 1.3.4, which have no ledger.
+        # The table also knows of maintenance on nodes without a quorum provider, which have no ledger.
         if self._status.table.runs_without_lease(nodeid) and not self.ledger.has_ledger(nodeid):
             return self.ledger.has_left(nodeid, Use.SERVICES)
         return self.ledger.is_released(nodeid, Use.SERVICES)
@@ -136,13 +136,13 @@ class Takeover:
     def release(self) -> None:
         """Send `ReleaseNode` for each lost node that is known to run nothing."""
         status, table = self._status, self._status.table
-        # A coordinator of release 1.3.4 does not hear of the proofs that the ledger has.
+        # A coordinator without a quorum provider does not hear of the proofs that the ledger has.
         deciders = table.present & self.ledger.members if self.ledger.has_provider else table.present
         if status.synchronised and table.may_assign and status.nodeid == min(deciders, default=None):
             for nodeid in sorted(filter(self.is_released, self.lost - self._releasing)):
                 self._releasing.add(nodeid)
                 self._send(ReleaseNode(status.ring_seq, nodeid))
-            if table.present <= self.ledger.members:  # release 1.3.4 can free only whole nodes
+            if table.present <= self.ledger.members:
                 self._release_units()
 
     def confirm_stopped(self, nodeid: int) -> None:

@@ -97,7 +97,7 @@ class Observer:
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
         table, ledger = self._status.table, self._ledger
-        # Only the table knows of maintenance on a node of release 1.3.4.
+        # Only the table knows of maintenance on a node without a quorum provider.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
             return Release.OPERATOR
         return ledger.release_of(nodeid)
@@ -145,5 +145,5 @@ class Observer:
                 f"If {' or '.join(view.names[one] for one in manual)} crashes, its services fail over only"
                 " after `aisctl node confirm-off`. Configure fencing to make that automatic."
             )
-        if not table.all_are_current and ledger.has_provider:
-            yield "A member runs release 1.3.4, so links and failing checks may go unreported."
+        if not table.all_have_ledger and ledger.has_provider:
+            yield "A member has no quorum provider, so links and failing checks may go unreported."

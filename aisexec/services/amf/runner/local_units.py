@@ -88,7 +88,7 @@ class LocalUnits:
         cluster, host = table.cluster, self.host
         allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
         self._failovers = None if allowed is None else Budget(allowed)
-        numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_are_current)
+        numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
         held_back = set(self.neighbours.new)
         # Removed units keep the old table, because their numbers are valid only there. They send no reports.

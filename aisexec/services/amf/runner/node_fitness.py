@@ -103,7 +103,7 @@ class NodeFitness:
         self._report_some(self._checks)
 
     def _report_some(self, units: Iterable[int]) -> None:
-        if self._host.table.all_are_current and self._may_report():  # release 1.3.4 cannot follow reports
+        if self._host.table.all_have_ledger and self._may_report():
             for number in units:
                 if number in self._checks and number not in self._in_flight:
                     self._report(self._host.table.cluster.units[number])

@@ -1,7 +1,7 @@
 """The administrative state file, in which every node saves locks and maintenance across cluster restarts.
 
 The file refers to entities by name, so it stays valid when amf.conf changes. A file and the table are merged
-setting by setting. Release 1.3.4 ignores the member `stamps`, and a file without it counts as one command
+setting by setting. A file without the member `stamps`, as release 1.3.4 wrote it, counts as one command
 that set everything.
 """
 
@@ -50,7 +50,7 @@ _EMPTY: Final = _State(0, Stamps(), {}, frozenset())
 def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
     """Return the file's contents. They keep the settings of the `stored` file that the table has yet to get.
     """
-    state = (_merge(table, stored) if table.merges_settings else None) or _state_of(table)
+    state = (_merge(table, stored) if table.all_have_ledger else None) or _state_of(table)
     names = names_of_entities(table.cluster)
     saved: dict[str, object] = {
         "time": state.time,
@@ -103,7 +103,7 @@ def _state_of(table: Table) -> _State:
 def _merge(table: Table, content: bytes) -> _State | None:
     """Return the table's state with the file's later changes, or None if the file has none."""
     own, saved = _state_of(table), _read(table, content)
-    if not table.merges_settings:
+    if not table.all_have_ledger:
         return saved._replace(stamps=Stamps(saved.time)) if saved.time > own.time else None
     if saved.time <= own.time and not saved.stamps.has_later_than(own.stamps):
         return None

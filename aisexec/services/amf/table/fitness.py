@@ -29,7 +29,7 @@ class Choice(NamedTuple):
 def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -> None:
     """Record a node's report. Raise LookupError if the unit does not exist."""
     unit = table.cluster.units[report.unit]
-    if unit.nodeid != sender or not table.all_are_current:  # release 1.3.4 ignores the report
+    if unit.nodeid != sender or not table.all_have_ledger:
         return
     before, fitness = table.fitness.get(unit.number, FIT), report.fitness
     table.fitness[unit.number] = fitness
@@ -129,7 +129,7 @@ def assess(table: Table, unit: Unit) -> Assessment:
 def is_unreported(table: Table, unit: Unit) -> bool:
     """Return True if the unit's service has node checks whose first results are still to come."""
     has_checks = bool(table.cluster.groups[unit.group].node_checks)
-    return has_checks and table.all_are_current and unit.number not in table.fitness
+    return has_checks and table.all_have_ledger and unit.number not in table.fitness
 
 
 def shortfalls(table: Table, unit: Unit) -> Iterator[str]:

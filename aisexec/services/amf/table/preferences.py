@@ -68,7 +68,7 @@ class Decision(NamedTuple):
 def has_preferences(table: Table, group: Group) -> bool:
     """Return True if anything but its units' order and usability decides where a group runs."""
     followers = table.ties.followers[group.number]
-    return table.all_are_current and (bool(followers) or _has_soft_rules(table, group))
+    return table.all_have_ledger and (bool(followers) or _has_soft_rules(table, group))
 
 
 def _has_soft_rules(table: Table, group: Group) -> bool:
@@ -242,7 +242,7 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
         for number in group.units:
             table.units[number].has_failed = False
     # Only these rules clear the mark or depend on it, so other groups do without.
-    table.units[unit.number].has_failed = table.all_are_current and (
+    table.units[unit.number].has_failed = table.all_have_ledger and (
         bool(group.beside) or has_preferences(table, group)
     )
 
@@ -250,13 +250,13 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
 def note_operator_move(table: Table, unit: Unit) -> None:
     """Let an operator's move overrule failback, preferred separation and earlier failures on that node."""
     group = table.cluster.groups[unit.group]
-    table.units[unit.number].is_chosen = table.all_are_current and _has_soft_rules(table, group)
+    table.units[unit.number].is_chosen = table.all_have_ledger and _has_soft_rules(table, group)
     for member in _family(table, group):
         if (own := table.ties.units.get((member.number, unit.nodeid))) is not None:
             table.units[own.number].has_failed = False
 
 
 def forget_preferences(table: Table) -> None:
-    """Drop the state that release 1.3.4 neither keeps nor passes on in its snapshots."""
+    """Drop the state that is kept only while every member has a ledger."""
     for state in table.units:
         state.has_failed, state.is_chosen, state.failback = False, False, Failback.NONE

@@ -19,18 +19,18 @@ from aisexec_ipc.layouts.amf import Entity
 def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """Return the table for a new configuration, matching units by node id and other entities by name.
 
-    New instances are held back until removed ones have stopped. Release 1.3.4 does so only if every member's
-    `Hello` has arrived or it is alone. Its rings must use the same condition, or the tables would diverge.
+    New instances are held back until removed ones have stopped. If a member has no ledger, that happens only
+    if every member's `Hello` has arrived or this node is alone.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
-    new.attributes, new.merges_settings = old.attributes, old.merges_settings
+    new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
     new.is_splitting = old.is_splitting
     new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
     new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}
     if cluster.any_node:
         new.nodes |= {nodeid: node for nodeid, node in old.nodes.items() if node.ready}
-    units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_are_current)
+    units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_have_ledger)
     instances = _renumbering(old.cluster.instances, cluster.instances)
     groups = _renumbering(old.cluster.groups, cluster.groups)
     _copy_states(old, new, units, instances, groups)
@@ -47,7 +47,7 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
                 new.orphans.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
         if before in old.orphans:
             new.orphans.setdefault(after, set()).update(old.orphans[before])
-    if has_all_hellos or len(old.present) == 1 or old.all_are_current:
+    if has_all_hellos or len(old.present) == 1 or old.all_have_ledger:
         _hold_back_new_instances(old, new, instances)
     return new
 
@@ -68,7 +68,7 @@ def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int
             if assignment.may_be_active
         )
         nodes.update(filter(None, hosts), old.orphans.get(number, ()))
-    if old.all_are_current:
+    if old.all_have_ledger:
         nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new)
         new.leftovers = nodes
     for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():

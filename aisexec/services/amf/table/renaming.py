@@ -22,7 +22,7 @@ def is_named_after_node(unit: Unit) -> bool:
 
 
 def match_units(old: Sequence[Unit], new: Sequence[Unit], *, by_nodeid: bool) -> dict[int, int]:
-    """Map old unit numbers to new ones. Without `by_nodeid`, match only by name, as release 1.3.4 does."""
+    """Map old unit numbers to new ones. Without `by_nodeid`, match only by name."""
 
     def place(unit: Unit) -> tuple[int, str] | None:
         is_placed = by_nodeid and is_named_after_node(unit)

@@ -149,7 +149,7 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
     if current.role is ACTIVE and planned is not ACTIVE:
         # A move by preference has recorded its reason already if the stop had to wait for dependents.
         reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
-        if reason or not (table.all_are_current and known.startswith(f"{config.label}: ")):
+        if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"
         table.previous_active[instance] = PreviousActive(unit, quiesced=True)
         table.switchovers += 1

@@ -64,8 +64,9 @@ class Table:
     admin_time: int = 0
     """The time of the latest change to `admin` or `maintenance`, by the requesting node's clock."""
     admin_stamps: Stamps = field(default_factory=Stamps)
-    merges_settings: bool = True
-    """False if a member has no ledger. As in release 1.3.4, the newest state file then replaces all others.
+    all_have_ledger: bool = True
+    """False if a member has no quorum provider. The newest state file then replaces all others, and fitness,
+    preferences and the records of replicas are off. Release 1.4.0 does the same, and all tables must agree.
     """
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
@@ -77,7 +78,7 @@ class Table:
     orphans: dict[int, set[int]] = field(default_factory=dict)
     """For each instance, the nodes on which it may still be active in a unit that a reload has removed."""
     leftovers: set[int] = field(default_factory=set)
-    """The nodes that may still run an instance that a reload has removed. Empty while a member runs 1.3.4."""
+    """The nodes that may still run an instance that a reload has removed. It needs `all_have_ledger`."""
     previous_active: dict[int, PreviousActive] = field(default_factory=dict)
     """The last active unit of each instance that is being handed over."""
     handovers: dict[int, str] = field(default_factory=dict)
@@ -86,7 +87,7 @@ class Table:
     replica_reports: dict[int, ReplicaReport] = field(default_factory=dict)
     """The latest report of each member in this ring. Snapshots omit the reports, as each ring has its own."""
     fitness: dict[int, Fitness] = field(default_factory=dict)
-    """The latest fitness that each unit's node has reported. It is empty while a member runs 1.3.4."""
+    """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
     rechecking: set[int] = field(default_factory=set)
     """The units whose nodes have to report again, because the fitness of another node has changed."""
     troubles: dict[int, Trouble] = field(default_factory=dict)
@@ -127,11 +128,6 @@ class Table:
         self._related = related_groups(self.cluster)
         self.mark_all_groups()
 
-    @property
-    def all_are_current(self) -> bool:
-        """True if no member runs release 1.3.4, so that all of them follow the rules that it lacks."""
-        return self.merges_settings
-
     # Marking work for the scheduler, the runner and the log.
 
     def mark_group(self, group: int) -> None:
@@ -142,7 +138,7 @@ class Table:
     def mark_related(self, group: int) -> None:
         """Queue the groups that are tied to `group` by `with`, `after` or a separation for scheduling."""
         self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
-        if self.all_are_current:
+        if self.all_have_ledger:
             self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
 
     def mark_all_groups(self) -> None:
@@ -258,9 +254,8 @@ class Table:
         """Return the promotion score of a unit's replica, or None if it must not be promoted."""
         if unit.replica is None:
             return None
-        # Release 1.3.4 ignores persistent scores, and all members must schedule alike.
         resource = resource_name(unit.replica.name)
-        score = self.attributes.score(unit.nodeid, resource, or_persistent=self.all_are_current)
+        score = self.attributes.score(unit.nodeid, resource, or_persistent=self.all_have_ledger)
         return score if score is not None and score >= 0 else None
 
     def scores(self, group: Group) -> Mapping[int, int] | None:
@@ -290,8 +285,8 @@ class Table:
     # The data of replicas.
 
     def guards_replicas(self, group: Group) -> bool:
-        """Return True if only current replicas of the group are promoted. Release 1.3.4 lacks that rule."""
-        return self.merges_settings and has_one_primary(self.cluster, group)
+        """Return True if only current replicas of the group are promoted."""
+        return self.all_have_ledger and has_one_primary(self.cluster, group)
 
     def nodes_of(self, group: Group) -> frozenset[int]:
         """Return the nodes that host the units of a group."""

@@ -259,7 +259,7 @@ def repair_unit(table: Table, unit: int) -> None:
 
 def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
     """Set or delete a node attribute. Reschedule the node's replicas, as it may be a promotion score."""
-    may_be_score = not key.persistent or (table.all_are_current and key.name.startswith(SCORE_PREFIX))
+    may_be_score = not key.persistent or (table.all_have_ledger and key.name.startswith(SCORE_PREFIX))
     if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
         for unit in table.cluster.units:
             if unit.nodeid == key.nodeid and unit.replica is not None:

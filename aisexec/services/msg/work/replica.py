@@ -2,7 +2,7 @@
 
 In each ring the members first agree on the holds. A member says hello once it has quorum and no member lacks
 message contents, and the newest record among the hellos replaces all others. Until every member has said
-hello, no node sends another message. Release 1.3.4 never says hello, so it never meets one.
+hello, no node sends another message.
 
 Holds change only in the regular configuration. The records of two nodes that part are therefore prefixes of
 one history, and the longer one has every grant that any worker has received.

@@ -37,21 +37,13 @@ class WorkRequests:
     """Validates the requests of local clients, and reports the results of their Declare and Put messages."""
 
     def __init__(
-        self,
-        context: Context,
-        table: Table,
-        outbox: Outbox,
-        calls: Requests,
-        replica: Replica,
-        check_level: Callable[[], CsError],
+        self, context: Context, table: Table, outbox: Outbox, calls: Requests, replica: Replica
     ) -> None:
-        """Create the handlers. `check_level` returns OK if all nodes run a release that has work queues."""
         self._context = context
         self._table = table
         self._outbox = outbox
         self._calls = calls
         self._replica = replica
-        self._check_level = check_level
         self.workers = replica.workers = Workers(context, replica)
         replica.on_result = self._on_result
         self._pending: dict[int, tuple[int, int]] = {}
@@ -98,8 +90,6 @@ class WorkRequests:
 
     def _check_declare(self, names: list[bytes], *, durable: bool) -> CsError:
         new = sum(name not in self._table.names for name in names)
-        if new and (error := self._check_level()) is not CsError.OK:
-            return error
         if new and len(self._table.queues) + new > self._calls.limits.queues:
             return CsError.NO_RESOURCES
         self._replica.say_hello(is_needed=True)

@@ -54,7 +54,7 @@ def _changes_files(scenario: _Scenario) -> None:
     draw, nodes = scenario.draw, scenario.nodes
     edition = draw.choice(tuple(EXTRAS))
     if edition in ("first", "changed"):  # in half of the runs, so that the mismatch rules are covered too
-        scenario.cluster_step(0.0, "without", nodes[-1], "14")
+        scenario.cluster_step(0.0, "own-files")
     scenario.edit_config(scenario.moment(0.05, 0.15), edition, nodes)
     for at in sorted(scenario.moment(0.3, 0.95) for _ in range(draw.randint(1, 3))):
         seconds = f"{draw.choice((0.0, 0.5, 3.0)) * scenario.times.timeout:.4f}"

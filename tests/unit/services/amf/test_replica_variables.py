@@ -29,7 +29,7 @@ def test_persistent_score_counts_unless_a_transient_one_hides_it(table):
 
 
 def test_persistent_score_changes_nothing_while_a_member_would_ignore_it(table):
-    unit, table.merges_settings = table.cluster.units[0], False
+    unit, table.all_have_ledger = table.cluster.units[0], False
     table.dirty_groups.clear()
     put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms", True), "1000", 1, if_newer=False)
     assert (table.score(unit), list(table.dirty_groups)) == (None, [])

@@ -249,15 +249,3 @@ def test_error_response_has_a_header(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     answer = program.call(CkptRequest.STATUS_GET, checkpoint_request(CkptRequest.STATUS_GET, 9))
     assert RESPONSE_HEADER.unpack(answer).error == CsError.BAD_HANDLE
-
-
-@pytest.mark.parametrize(("cut", "added"), [(18, b""), (1, b""), (1, b"\x01")], ids=["0.1.0", "1.3.2", "v1"])
-def test_node_with_an_outdated_digest_is_refused(ring: Ring, cut: int, added: bytes) -> None:
-    one, two = ring.nodes
-    ring = Ring(one, two, seq=8, synchronise=False)
-    for node in ring.nodes:
-        node.ckpt.sync_process()
-    ring.deliver_to_all(1, one.context.urgent.popleft())
-    one.deliver(2, two.context.urgent.popleft()[:-cut] + added)
-    assert (one.context.outdated, one.anomalies) == ([2], [])
-    assert not any(one.ckpt.sync_process() for _ in range(10))

@@ -3,12 +3,8 @@
 import struct
 
 from aisexec.services.durable import codec
-from aisexec.services.durable.engine import Durable
-from aisexec.services.durable.messages import DiskProgress, Function, Status
+from aisexec.services.durable.messages import DiskProgress, Status
 from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
-from aisexec.services.ledger.engine import Ledger
-from aisexec.totem.types import RingId
-from tests.unit.services.support import StageContext
 
 
 def numbers(*values: int) -> bytes:
@@ -24,7 +20,6 @@ VIEW_BYTES = numbers(8, 9, 0, 2, 1, 2, 1, 3, 1) + VOTERS_BYTES
 FIELDS = numbers(4, 5, 1, 1, 0, 0, 1, 7, 1)
 REST = VOTERS_BYTES + VIEW_BYTES
 STATUS_1_3_4 = bytes.fromhex("00000f0000000000 4801000000000000") + FIELDS + numbers(2, 0, 3) + REST
-STATUS_1_3_3 = bytes.fromhex("00000f0000000000 4001000000000000") + FIELDS + numbers(1, 3) + REST
 
 
 def test_status_round_trip() -> None:
@@ -47,14 +42,3 @@ def test_view_record_round_trip() -> None:
     record = numbers(1, 7) + VIEW_BYTES
     assert codec.pack_record(VIEW, 7, complete=True) == record
     assert codec.unpack_record(record) == (VIEW, 7, True)
-
-
-def test_node_with_an_outdated_status_is_refused() -> None:
-    context = StageContext(1)
-    durable = Durable(context, Ledger(context))
-    durable.sync_init((), (1, 2, 3), RingId(1, 4))
-    on_status = durable.messages()[Function.STATUS].handler
-    on_status(2, STATUS_1_3_3)
-    on_status(3, STATUS_1_3_4)
-    assert context.outdated == [2]
-    assert list(durable._statuses) == [3]

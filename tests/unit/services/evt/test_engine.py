@@ -7,10 +7,10 @@ import pytest
 from aisexec.icmap import u32
 from aisexec.services.base import AnomalyError
 from aisexec.services.evt import limits
-from aisexec.services.evt.codec import EVT_PAST, Function, pack_channel_message, pack_state
+from aisexec.services.evt.codec import Function, pack_channel_message
 from aisexec.services.evt.engine import Evt
 from aisexec.services.evt.events import SERIAL_BITS, EventIds, matches
-from aisexec.services.evt.messages import ChannelKey, KnownChannel, Release, State
+from aisexec.services.evt.messages import ChannelKey, Release
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
@@ -702,15 +702,6 @@ def test_existing_channel_wins_over_a_tombstone_without_quorum() -> None:
     assert one.close(1) == one.unlink() == three.open(1) == CsError.OK
     cluster.rings((1, 2, 3))
     assert linked(cluster) == [0]
-
-
-def test_state_message_of_release_0_1_0_is_refused() -> None:
-    cluster = Cluster(1, 2)
-    state = pack_state(State(5, [KnownChannel(ChannelKey(b"news", 0), True, True)], 0))
-    cluster[1].deliver(2, state)
-    assert cluster[1].context.outdated == []
-    cluster[1].deliver(2, state[: -EVT_PAST.size])
-    assert cluster[1].context.outdated == [2]
 
 
 def test_unlink_during_a_ring_break_is_repeated_after_the_merge() -> None:

@@ -217,7 +217,7 @@ def test_contents_round_trips() -> None:
 
 def test_state_announces_protocol_version_3() -> None:
     assert pack_state(exec_id(m.SERVICE, Function.STATE), codec.state_head(8, 5, Origin(4, 2))) == STATE
-    assert codec.protocol_version(STATE) == 3
+    assert codec.state_head(8, 5, Origin(4, 2)).quorate_ring == 3
 
 
 def test_journal_record_round_trips() -> None:

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.exchange import Origin, State, pack_state
-from aisexec.services.messages import exec_id
-from aisexec.services.msg.codec import Function
 from aisexec.services.msg.incarnations import SerialRange
 from aisexec.services.msg.items import HEAD
 from aisexec.services.msg.merge import Merger
-from aisexec.services.msg.messages import SERVICE, AppliedEntry
+from aisexec.services.msg.messages import AppliedEntry
 from aisexec.services.msg.partitions import Partition
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
@@ -380,12 +377,3 @@ def test_durable_message_discarded_in_a_merge_is_remembered_as_refused() -> None
     dropped.discard_queues([Key(1, 1)])
     Merger([partition(2, applied=6), dropped], table, 2, 0.0).install()
     assert list(table.refused) == [Key(1, 7)]
-
-
-@pytest.mark.parametrize(("version", "refused"), [(0, [2]), (1, [2]), (2, [2]), (3, []), (4, [])])
-def test_peer_with_an_older_protocol_version_is_refused(version: int, refused: list[int]) -> None:
-    node = Node(1)
-    ring = Ring(node, Node(2), synchronise=False)
-    node.deliver(2, pack_state(exec_id(SERVICE, Function.STATE), State(ring.seq, version, 0, Origin(0, 2))))
-    assert node.context.outdated == refused
-    assert (2 in node.msg._sync._exchange.announcements) == (not refused)

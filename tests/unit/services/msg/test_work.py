@@ -140,14 +140,6 @@ def test_only_hellos_are_sent_while_a_member_does_not_know_work_queues():
     assert ring.agree()
 
 
-def test_work_queue_is_refused_until_all_nodes_are_upgraded():
-    (node,), _ = cluster(1)
-    node.msg._ledger = ledger = SimpleNamespace(level=0, term=object())
-    assert Worker(node).opened == CsError.NOT_SUPPORTED
-    ledger.level = 1
-    assert Worker(node).opened == CsError.OK
-
-
 WORKER = m.Worker(Key(2, 9), b"q", 3, b"dead")
 
 

@@ -1,0 +1,51 @@
+"""Tests the version check of synchronisation, with a node that sends the service list of release 1.3.4."""
+
+from dataclasses import replace
+from unittest.mock import patch
+
+from aisexec.node import outdated
+from aisexec.node.sync import Sync
+from aisexec.services.definitions.engine import Definitions
+from aisexec.services.ledger.engine import Ledger
+from tests.harness.failover import Failover
+
+WEB = "service web {\n    run = /usr/sbin/nginx\n}\n"
+
+
+def start_as_old_release(node):
+    def sync(host, services):
+        made = Sync(host, [one for one in services if one.id not in (Definitions.id, Ledger.id)])
+        made.members_with = lambda service: made.aisexec_members  # that release has no such check
+        return made
+
+    with patch("aisexec.node.executive.Sync", sync):
+        node.start()
+
+
+def two_of_three():
+    cluster = Failover(WEB)
+    for name in ("alpha", "beta"):
+        cluster.node(name).start()
+    assert cluster.runs("web", "alpha", within=60.0)
+    return cluster
+
+
+def test_outdated_node_that_joins_is_told_to_exit():
+    cluster = two_of_three()
+    with patch.object(outdated, "explanation", wraps=outdated.explanation) as logged:
+        start_as_old_release(cluster.node("gamma"))
+        assert cluster.wait(lambda: not cluster.node("gamma").up, 20.0)
+    logged.assert_called_with(3, expelled=True)
+    cluster.settle([1, 2])
+    assert cluster.runs("web", "alpha")
+
+
+def test_node_without_a_quorum_provider_is_not_refused():
+    cluster = two_of_three()
+    node = cluster.node("gamma")
+    node.options = replace(node.options, votequorum=False)
+    node.start()
+    cluster.settle([1, 2, 3])
+    assert cluster.wait(lambda: cluster.engine().table.may_assign, 20.0)
+    assert not cluster.engine().table.all_have_ledger
+    assert cluster.runs("web", "alpha")
