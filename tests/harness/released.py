@@ -37,7 +37,7 @@ def released(commit: str = PREVIOUS) -> Path:
         if not done.exists():
             _build(commit, checkout)
             done.touch()
-    return checkout
+    return checkout.resolve()
 
 
 def _build(commit: str, checkout: Path) -> None:

@@ -32,10 +32,16 @@ def two_of_three():
 
 def test_outdated_node_that_joins_is_told_to_exit():
     cluster = two_of_three()
-    with patch.object(outdated, "explanation", wraps=outdated.explanation) as logged:
-        start_as_old_release(cluster.node("gamma"))
-        assert cluster.wait(lambda: not cluster.node("gamma").up, 20.0)
+    old = cluster.node("gamma")
+    with (
+        patch.object(outdated, "explanation", wraps=outdated.explanation) as logged,
+        patch.object(old.world, "mark", wraps=old.world.mark) as marked,
+    ):
+        start_as_old_release(old)
+        assert cluster.wait(lambda: any("killed by node" in str(one) for one in marked.call_args_list), 20.0)
     logged.assert_called_with(3, expelled=True)
+    assert cluster.node("alpha").executive.sync.running
+    old.leave()  # the simulator only records an exit
     cluster.settle([1, 2])
     assert cluster.runs("web", "alpha")
 
