@@ -74,7 +74,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "corosync": (1, "NODE: the node runs corosync for the whole run: it votes, but has no AIS services"),
     "votes": (2, "NODE COUNT: the node has COUNT votes for the whole run"),
     "token": (2, "NODE FACTOR: scale the token and consensus timeouts (1 to 10) from the node's next start"),
-    "own-files": (0, "every node uses its own amf.conf for the whole run, even if the files differ"),
+    "own-files": (0, ": every node uses its own amf.conf for the whole run, even if the files differ"),
     "configure": (2, "NODE FACTOR: scale the timeouts in the node's file (0.2 to 1); 0 makes it invalid"),
     "edit": (2, f"NODE EDITION: replace the node's amf.conf with one of {', '.join(EDITIONS)}"),
     "reload": (1, "NODE: request a cluster-wide reload on the node"),

@@ -20,7 +20,7 @@ from aisexec.sim.cluster.history import (
 from aisexec.sim.plans.plan import VERBS, Plan, Step, parameters
 from aisexec.totem.types import RingId
 
-LASTING = frozenset(verb for verb in VERBS if parameters(verb)[-1] == "SECONDS")
+LASTING = frozenset(verb for verb in VERBS if parameters(verb)[-1:] == ("SECONDS",))
 """The verbs of temporary faults, whose last argument is a duration."""
 
 SYNCHRONISING = "OPERATIONAL, synchronising"
