@@ -76,7 +76,7 @@ def _moments(faults: Sequence[Step], new_ring: float) -> Iterator[float]:
         yield round(step.at + (0.1 if step.verb == "start" else 0.0), 2)
         if step.verb != "start":
             yield round(step.at + new_ring, 2)
-        if parameters(step.verb)[-1] == "SECONDS":
+        if parameters(step.verb)[-1:] == ("SECONDS",):
             yield round(step.at + float(step.arguments[-1]) + 0.1, 2)
 
 
