@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from libais.errors import CsError, CsException, NoQuorumError
 
 if TYPE_CHECKING:
-    from libais._timeouts import timeout
+    from libais._common.timeouts import timeout
     from libais.connection import AsyncConnection, Connection, LockLostError, Loss, aconnect, connect
     from libais.msg import JobLostError
 
@@ -48,7 +48,7 @@ if not TYPE_CHECKING:
             raise AttributeError(f"module 'libais' has no attribute {name!r}")
         import importlib
 
-        elsewhere = {"timeout": "libais._timeouts", "JobLostError": "libais.msg"}
+        elsewhere = {"timeout": "libais._common.timeouts", "JobLostError": "libais.msg"}
         module = importlib.import_module(elsewhere.get(name, "libais.connection"))
         globals()[name] = value = getattr(module, name)
         return value

@@ -45,8 +45,8 @@ from aisexec_ipc.layouts.amf import (
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
-from libais._handle import ServiceHandle
-from libais._sa_types import NANOSECONDS, decode, packed_name
+from libais._common.handle import ServiceHandle
+from libais._common.sa_types import NANOSECONDS, decode, packed_name
 from libais.errors import BadHandleError, CsError, CsException, InvalidParamError
 
 __all__ = ["Component", "HaState", "Role"]

@@ -37,8 +37,8 @@ from aisexec_ipc.layouts.amf import (
 )
 from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.waiting import Waiter
-from libais._handle import ServiceHandle
-from libais._sa_types import packed_name
+from libais._common.handle import ServiceHandle
+from libais._common.sa_types import packed_name
 from libais.errors import BadOperationError, CsError, NotExistError, from_code
 
 if TYPE_CHECKING:

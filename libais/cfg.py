@@ -55,9 +55,9 @@ from aisexec_ipc.layouts.cfg import (
 )
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter
-from libais._handle import ServiceHandle
-from libais._records import record
-from libais._types import Dispatch
+from libais._common.handle import ServiceHandle
+from libais._common.records import record
+from libais._common.types import Dispatch
 from libais.errors import InvalidParamError, LibraryError, NameTooLongError, NotSupportedError
 
 __all__ = [

@@ -42,9 +42,9 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.waiting import Waiter
 from libais._clm_types import Change, Node, NodeFound, Notification, View, to_node, to_view
-from libais._handle import ServiceHandle
-from libais._threads import threaded
-from libais._types import Dispatch
+from libais._common.handle import ServiceHandle
+from libais._common.threads import threaded
+from libais._common.types import Dispatch
 from libais.errors import LibraryError
 
 __all__ = [

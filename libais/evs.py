@@ -40,9 +40,9 @@ from aisexec_ipc.layouts.evs import (
 )
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.waiting import Waiter
-from libais._cpg_message import flatten, total_size
-from libais._multicast import MulticastHandle
-from libais._types import Dispatch, RingId
+from libais._common.buffers import flatten, total_size
+from libais._common.multicast import MulticastHandle
+from libais._common.types import Dispatch, RingId
 from libais.errors import (
     InvalidParamError,
     LibraryError,

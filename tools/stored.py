@@ -37,7 +37,7 @@ from aisexec.services.msg.records import PREFIX as QUEUES
 from aisexec.services.msg.records import load_queues
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.layouts.msg import parts_of
-from libais._sa_types import decode
+from libais._common.sa_types import decode
 from libais.errors import CsException
 
 from .tables import print_table, shown

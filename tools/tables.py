@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from libais._sa_types import decode
+from libais._common.sa_types import decode
 
 
 def shown(name: bytes) -> str:

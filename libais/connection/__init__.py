@@ -20,11 +20,9 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 from libais import clm, lck, quorum
-from libais._closing import Closing
-from libais._evt_types import Pattern
-from libais._lck_leaders import Leader
-from libais._sa_types import Name
-from libais._threads import cancellable
+from libais._common.closing import Closing
+from libais._common.sa_types import Name
+from libais._common.threads import cancellable
 from libais.connection.base import Opening
 from libais.connection.locks import Leadership, Lock, LockLostError
 from libais.connection.queues import Job, Queue
@@ -32,6 +30,8 @@ from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings
 from libais.connection.streams import Events, Group
 from libais.errors import AccessError, NotSupportedError
+from libais.evt._types import Pattern
+from libais.lck._leaders import Leader
 from libais.limits import CONNECTION_TIMEOUT
 
 if TYPE_CHECKING:

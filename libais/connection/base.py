@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Generator
 from types import TracebackType
 from typing import Any, Generic, TypeVar
 
-from libais._closing import Closing
-from libais._threads import cancellable
+from libais._common.closing import Closing
+from libais._common.threads import cancellable
 from libais.connection.session import H, Link, R
 
 

@@ -10,8 +10,16 @@ from typing import Final, SupportsInt
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request
-from libais._kv_errors import describe, error_of, unanswered
-from libais._kv_operations import (
+from libais._common.threads import cancellable
+from libais._common.timeouts import end_of
+from libais.connection.base import Opening
+from libais.connection.kv_background import Background, Dispatcher, Signal
+from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
+from libais.connection.kv_watches import Watch
+from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
+from libais.errors import LibraryError, TimedOutError, TryAgainError
+from libais.kv._errors import describe, error_of, unanswered
+from libais.kv._operations import (
     Data,
     Operations,
     as_bytes,
@@ -21,15 +29,7 @@ from libais._kv_operations import (
     swap_request,
     transaction_request,
 )
-from libais._kv_pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
-from libais._threads import cancellable
-from libais._timeouts import end_of
-from libais.connection.base import Opening
-from libais.connection.kv_background import Background, Dispatcher, Signal
-from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
-from libais.connection.kv_watches import Watch
-from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
-from libais.errors import LibraryError, TimedOutError, TryAgainError
+from libais.kv._pipeline import CONNECTION_LOST, NO_ANSWER, Calls, Pipeline
 
 REPEATABLE: Final = (TryAgainError, TimedOutError, LibraryError)
 """The errors of a call that has had no effect.  A write that may have had one raises OutcomeUnknownError."""

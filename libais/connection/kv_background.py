@@ -18,9 +18,9 @@ from typing import Final, Protocol
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Request
-from libais._kv_pipeline import Pipeline
 from libais.connection.session import Link, Session
 from libais.errors import CsException
+from libais.kv._pipeline import Pipeline
 
 TICK: Final = 0.1
 """The seconds between two checks of the watches and leases."""

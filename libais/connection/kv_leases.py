@@ -9,14 +9,14 @@ from typing import Final
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer
-from libais._closing import Closing
-from libais._kv_errors import LeaseLostError
-from libais._kv_operations import Operations
-from libais._threads import threaded
-from libais._timeouts import end_of
+from libais._common.closing import Closing
+from libais._common.threads import threaded
+from libais._common.timeouts import end_of
 from libais.connection.kv_background import Background, Dispatcher, Signal
 from libais.connection.session import Loss
 from libais.errors import CsException, with_builtin
+from libais.kv._errors import LeaseLostError
+from libais.kv._operations import Operations
 from libais.limits import ANSWER_MARGIN
 
 RENEWALS_PER_TTL: Final = 3

@@ -9,8 +9,7 @@ from collections import deque
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Event, Failure
-from libais._kv_errors import describe, error_of
-from libais._timeouts import end_of, timeout_error
+from libais._common.timeouts import end_of, timeout_error
 from libais.connection.kv_background import Background, Dispatcher, Signal
 from libais.connection.streams import Source
 from libais.errors import (
@@ -21,6 +20,7 @@ from libais.errors import (
     TryAgainError,
     with_builtin,
 )
+from libais.kv._errors import describe, error_of
 from libais.limits import KV_WATCH_BYTES_MAX, KV_WATCH_EVENTS_MAX
 
 

@@ -7,10 +7,10 @@ import select
 
 from aisexec_ipc import deadline
 from libais import lck
-from libais._closing import Closing
-from libais._sa_types import Name, decode
-from libais._threads import threaded
-from libais._timeouts import Countdown
+from libais._common.closing import Closing
+from libais._common.sa_types import Name, decode
+from libais._common.threads import threaded
+from libais._common.timeouts import Countdown
 from libais.connection.session import Session
 from libais.errors import CsException, NotExistError, with_builtin
 from libais.limits import ANSWER_MARGIN

@@ -16,10 +16,10 @@ from aisexec_ipc import deadline
 from aisexec_ipc.addresses import socket_directory, using_directory
 from aisexec_ipc.waiting import default_waiter
 from libais import lck, quorum
-from libais._handle import ServiceHandle
-from libais._sa_types import decode
-from libais._threads import cancellable
-from libais._timeouts import Countdown, check_seconds, timeout_error
+from libais._common.handle import ServiceHandle
+from libais._common.sa_types import decode
+from libais._common.threads import cancellable
+from libais._common.timeouts import Countdown, check_seconds, timeout_error
 from libais.errors import (
     AccessError,
     BadHandleError,

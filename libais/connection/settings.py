@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, MutableMapping
 
 from libais import ckpt
-from libais._threads import threaded
+from libais._common.threads import threaded
 from libais.connection.base import Named
 from libais.connection.session import Link, Session
 

@@ -8,14 +8,14 @@ from typing import Any, Generic, TypeVar
 
 from aisexec_ipc.layout import Buffer
 from libais import cpg, evt
-from libais._closing import Closing
-from libais._evt_types import Pattern
-from libais._handle import ServiceHandle
-from libais._threads import cancellable, threaded
-from libais._timeouts import Countdown
+from libais._common.closing import Closing
+from libais._common.handle import ServiceHandle
+from libais._common.threads import cancellable, threaded
+from libais._common.timeouts import Countdown
 from libais.connection.base import Named
 from libais.connection.session import DISCONNECTED, H, Link, Loss, R, Session
 from libais.errors import BadHandleError, BadOperationError, CsException, TimedOutError
+from libais.evt._types import Pattern
 
 E = TypeVar("E")
 

@@ -20,8 +20,8 @@ from aisexec_ipc.layouts.amf import (
     Scope,
     unpack_rows,
 )
-from libais._handle import ServiceHandle
-from libais._sa_types import packed_name
+from libais._common.handle import ServiceHandle
+from libais._common.sa_types import packed_name
 from libais.errors import NotExistError
 
 TIMEOUT = 5.0

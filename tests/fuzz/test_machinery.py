@@ -18,7 +18,7 @@ from aisexec.totem.packing import PACKET_HEAD
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc._ring import Ring
 from aisexec_ipc.layouts.cpg import CALLS, MCAST_REQUEST, McastRequest
-from libais._cpg_events import Decoder
+from libais.cpg._events import Decoder
 from tests.conftest import variant
 from tests.fuzz.frames import FIXED
 from tests.fuzz.hostile import HOSTILE, bounds, corrupt, leaves

@@ -8,7 +8,7 @@ from aisexec.services.distribution import codec
 from aisexec.services.distribution.limits import PACKED_FILES_BYTES_MAX
 from aisexec.services.distribution.messages import SOCKET, Change, Outcome, Query, State
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from libais._handle import ServiceHandle
+from libais._common.handle import ServiceHandle
 
 from .output import CommandError
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import click
 
 from libais import lck
-from libais._sa_types import decode
+from libais._common.sa_types import decode
 from libais.errors import NotExistError
 
 from ..lck import print_locks, state_of

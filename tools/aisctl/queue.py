@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from libais import msg
-from libais._sa_types import decode
+from libais._common.sa_types import decode
 from libais.errors import NotExistError
 
 from .. import msg as tables

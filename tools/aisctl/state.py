@@ -12,7 +12,7 @@ import click
 
 from aisexec_ipc.state_keys import format_nodes
 from libais import cmap
-from libais._sa_types import decode
+from libais._common.sa_types import decode
 
 from .. import state, stored
 from ..health import read_health

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from libais._cpg_events import Decoder
+from libais.cpg._events import Decoder
 from libais.errors import CsException
 from libais.limits import REASSEMBLY_BYTES_MAX
 from tests.fuzz.hostile import Leaf, leaves

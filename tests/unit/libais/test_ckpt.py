@@ -16,7 +16,7 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import GeventWaiter
 from libais import ckpt, errors
-from libais._ckpt_vectors import Batch, Reading, write_batches
+from libais.ckpt._vectors import Batch, Reading, write_batches
 from tests.unit.libais.scripted_executive import TIMEOUT, ScriptedExecutive
 
 WHAT = "test"

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import cpg as layout
 from aisexec_ipc.layouts.cpg import Address, PartialType, Reason
-from libais import _cpg_events as cpg_events
 from libais import cpg, errors, limits
-from libais._cpg_events import Decoder, decode_group, encode_group
-from libais._cpg_message import PARTS_MAX, flatten, fragments, total_size
+from libais._common.buffers import PARTS_MAX, flatten, fragments, total_size
+from libais.cpg import _events as cpg_events
+from libais.cpg._events import Decoder, decode_group, encode_group
 
 FIRST, CONTINUED, LAST = PartialType
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from aisexec_ipc.layouts import cfg, cmap
 from aisexec_ipc.layouts.cmap import ValueType
-from libais._cmap_types import decode_value, encode_value
+from libais.cmap._types import decode_value, encode_value
 
 TEXT = st.text(alphabet=st.characters(exclude_characters="\0", exclude_categories=["Cs"]))
 VALUES = st.one_of(

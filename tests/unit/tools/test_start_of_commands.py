@@ -15,9 +15,10 @@ OURS = {
     "aisexec_ipc.connection", "aisexec_ipc.deadline", "aisexec_ipc.errors", "aisexec_ipc.layout",
     "aisexec_ipc.layouts",
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
-    "aisexec_ipc.limits", "aisexec_ipc.structure", "aisexec_ipc.waiting", "libais._cmap_iteration",
-    "libais._cmap_keys", "libais._cmap_mapping", "libais._cmap_types", "libais._handle", "libais._iteration",
-    "libais._records", "libais._types", "libais.cmap", "libais.errors", "libais.limits",
+    "aisexec_ipc.limits", "aisexec_ipc.structure", "aisexec_ipc.waiting",
+    "libais._common", "libais._common.handle", "libais._common.iteration", "libais._common.records",
+    "libais._common.types", "libais.cmap", "libais.cmap._iteration", "libais.cmap._keys",
+    "libais.cmap._mapping", "libais.cmap._types", "libais.errors", "libais.limits",
 }  # fmt: skip
 """The project's modules that all three commands need."""
 
@@ -27,7 +28,7 @@ COMMANDS = {
     "quorumtool": {
         "aisexec_tools.corosync.connections", "aisexec_tools.corosync.quorum_report",
         "aisexec_tools.corosync.quorum_state", "aisexec_ipc.layouts.cfg", "aisexec_ipc.layouts.quorum",
-        "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais._threads", "libais.quorum",
+        "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais._common.threads", "libais.quorum",
         "libais.votequorum",
     },
 }  # fmt: skip

@@ -1,0 +1,1 @@
+"""The private code that several services share."""

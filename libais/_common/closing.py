@@ -1,0 +1,36 @@
+"""`with` and `async with` for the objects that a program opens."""
+
+from __future__ import annotations
+
+from types import TracebackType
+from typing import Self
+
+from libais._common.threads import to_completion
+
+
+class Closing:
+    """An object that a `with` or `async with` block closes."""
+
+    def close(self) -> None:
+        """Close the object.  A second call has no effect."""
+        raise NotImplementedError
+
+    async def aclose(self) -> None:
+        """Close the object from asyncio.  It is closed even if the task is cancelled meanwhile."""
+        await to_completion(self.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.aclose()

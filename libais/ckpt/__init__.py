@@ -1,0 +1,263 @@
+"""The checkpoint service: replicated state that survives program and node failures (SA Forum B.01.01).
+
+    with ckpt.Handle(retry_for=60) as handle, handle.mapping("state") as state:
+        state["position"] = b"42"
+
+A checkpoint is a named set of sections that is replicated on every node.  Each section holds bytes.
+`Handle.mapping` presents a checkpoint as a dictionary, and `Handle.open` gives the full SA Forum API.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
+
+For threads, greenlets and fork, see `libais.cpg`.  The blocking calls have an asyncio variant with the prefix
+`a`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_CHECKPOINT_REQUEST,
+    CKPT_OPEN_EVENT,
+    CKPT_OPEN_REQUEST,
+    CKPT_SYNCHRONIZE_EVENT,
+    CKPT_UNLINK_REQUEST,
+    SERVICE_NAME,
+    CkptCheckpointRequest,
+    CkptCreationFlag,
+    CkptEvent,
+    CkptOpenFlag,
+    CkptOpenRequest,
+    CkptRequest,
+    CkptSectionsChosen,
+    CkptSectionState,
+    CkptUnlinkRequest,
+)
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
+from libais._common.call_thread import awaitable
+from libais._common.sa_types import Name, packed_name
+from libais._common.types import Dispatch
+from libais.ckpt._checkpoint import Checkpoint
+from libais.ckpt._handle import CheckpointHandle
+from libais.ckpt._mapping import DEFAULT, Mapping
+from libais.ckpt._types import Attributes, Section, Status
+from libais.errors import CsException, InvalidParamError, LibraryError, from_code
+
+__all__ = [
+    "Attributes",
+    "Checkpoint",
+    "CreationFlag",
+    "Dispatch",
+    "Event",
+    "Handle",
+    "Mapping",
+    "OpenFlag",
+    "Opened",
+    "Section",
+    "SectionState",
+    "SectionsChosen",
+    "Status",
+    "Synchronized",
+]
+
+CreationFlag = CkptCreationFlag
+OpenFlag = CkptOpenFlag
+SectionState = CkptSectionState
+SectionsChosen = CkptSectionsChosen
+
+READ_WRITE = OpenFlag.READ | OpenFlag.WRITE
+
+
+@dataclass(frozen=True, slots=True)
+class Opened:
+    """The result of `Handle.open_async`: the checkpoint, or the exception that `open` would have raised."""
+
+    invocation: int
+    checkpoint: Checkpoint | None
+    error: CsException | None
+
+
+@dataclass(frozen=True, slots=True)
+class Synchronized:
+    """The result of `Checkpoint.synchronize_async`.  `error` is None if every replica is up to date."""
+
+    invocation: int
+    error: CsException | None
+
+
+Event = Opened | Synchronized
+OpenedCallback = Callable[["Handle", Opened], object]
+SynchronizedCallback = Callable[["Handle", Synchronized], object]
+
+
+class Handle(CheckpointHandle[Event, Checkpoint]):
+    """A connection to the checkpoint service (saCkptInitialize).
+
+    opened, synchronized: called by `dispatch` with the handle and the event.  `events` and `aevents` need no
+    callbacks.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it is corosync, TryAgainError if it
+    is not ready, and AccessError if the user may not connect.
+    """
+
+    _prefix = "saCkpt"
+
+    def __init__(
+        self,
+        opened: OpenedCallback | None = None,
+        synchronized: SynchronizedCallback | None = None,
+        *,
+        retry_for: float = 0.0,
+        connect_timeout: float | None = None,
+        waiter: Waiter | None = None,
+    ) -> None:
+        self.opened = opened
+        self.synchronized = synchronized
+        super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+
+    # --- opening -------------------------------------------------------------------------------
+
+    def open(
+        self,
+        name: Name,
+        attributes: Attributes | None = None,
+        flags: OpenFlag = READ_WRITE,
+        *,
+        durable: bool = False,
+    ) -> Checkpoint:
+        """Open a checkpoint (saCkptCheckpointOpen).
+
+        attributes: if given, the checkpoint is created with them unless it exists.
+        flags: the access that is needed, READ, WRITE or both.
+        durable: store the checkpoint on disk from now on, so that it survives a power failure of all nodes.
+        Calls then raise TryAgainError (after `retry_for`) while a node that is down may have newer state,
+        NoQuorumError without quorum, and NotSupportedError if there is no quorum provider.
+        Raises NotExistError, InvalidParamError, ExistError if the checkpoint has different attributes
+        (ignoring retention_duration), and NoResourcesError at a limit in the ckpt section of corosync.conf.
+        """
+        what = "saCkptCheckpointOpen"
+        identifier = CkptRequest.CHECKPOINT_OPEN
+        flags |= _durable(durable)
+        return self._open(
+            what, name, lambda number: _open_request(what, identifier, 0, number, name, attributes, flags)
+        )
+
+    def open_async(
+        self,
+        invocation: int,
+        name: Name,
+        attributes: Attributes | None = None,
+        flags: OpenFlag = READ_WRITE,
+        *,
+        durable: bool = False,
+    ) -> None:
+        """Start opening a checkpoint (saCkptCheckpointOpenAsync).
+
+        An `Opened` event with `invocation` reports the result.  Invalid arguments raise at once.
+        """
+        what = "saCkptCheckpointOpenAsync"
+        identifier = CkptRequest.CHECKPOINT_OPEN_ASYNC
+        flags |= _durable(durable)
+        self._open_async(
+            what,
+            name,
+            lambda number: _open_request(what, identifier, invocation, number, name, attributes, flags),
+        )
+
+    async def aopen(
+        self,
+        name: Name,
+        attributes: Attributes | None = None,
+        flags: OpenFlag = READ_WRITE,
+        *,
+        durable: bool = False,
+    ) -> Checkpoint:
+        """Open a checkpoint from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
+        return await self._aopen(lambda: self.open(name, attributes, flags, durable=durable))
+
+    def mapping(self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False) -> Mapping:
+        """Open or create a checkpoint as a cluster-wide dictionary.  See `Mapping`.
+
+        By default the checkpoint is kept until `unlink`.  For `durable`, see `open`.
+        """
+        return Mapping(self.open(name, attributes, durable=durable))
+
+    async def amapping(
+        self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False
+    ) -> Mapping:
+        """Open a mapping from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
+        return Mapping(await self.aopen(name, attributes, durable=durable))
+
+    def unlink(self, name: Name) -> None:
+        """Remove a checkpoint's name (saCkptCheckpointUnlink).  It is deleted when its last user closes it.
+
+        Raises NotExistError if there is no such checkpoint.
+        """
+        what = "saCkptCheckpointUnlink"
+        request = CkptUnlinkRequest(
+            CkptRequest.CHECKPOINT_UNLINK, CKPT_UNLINK_REQUEST.size, packed_name(what, name)
+        )
+        self._request(what, CKPT_UNLINK_REQUEST.pack(request))
+
+    aunlink = awaitable(unlink)
+
+    def _wrap(self, number: int, name: bytes) -> Checkpoint:
+        return Checkpoint(self, self.call_thread, number, name)
+
+    def _cancel(self, number: int) -> None:
+        head = CkptCheckpointRequest(CkptRequest.CHECKPOINT_CLOSE, CKPT_CHECKPOINT_REQUEST.size, number)
+        self._request("saCkptCheckpointClose", CKPT_CHECKPOINT_REQUEST.pack(head))
+
+    # --- events --------------------------------------------------------------------------------
+
+    def _decode(self, message: bytes) -> Event:
+        identifier = RESPONSE_HEADER.unpack(message).id
+        if identifier == CkptEvent.CHECKPOINT_OPEN:
+            event = CKPT_OPEN_EVENT.unpack(message)
+            outcome = self._outcome("saCkptCheckpointOpenAsync", event.checkpoint, event.error)
+            return Opened(event.invocation, *outcome)
+        if identifier == CkptEvent.SYNCHRONIZE:
+            done = CKPT_SYNCHRONIZE_EVENT.unpack(message)
+            failure = None
+            if done.error != CsError.OK:
+                failure = from_code(done.error, "saCkptCheckpointSynchronizeAsync")
+            return Synchronized(done.invocation, failure)
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
+
+    def _call_back(self, event: Event) -> None:
+        if isinstance(event, Opened):
+            if self.opened is not None:
+                self.opened(self, event)
+        elif self.synchronized is not None:
+            self.synchronized(self, event)
+
+
+def _durable(wanted: bool) -> OpenFlag:
+    return OpenFlag.DURABLE if wanted else OpenFlag(0)
+
+
+def _open_request(
+    what: str,
+    identifier: CkptRequest,
+    invocation: int,
+    number: int,
+    name: Name,
+    attributes: Attributes | None,
+    flags: OpenFlag,
+) -> bytes:
+    if attributes is not None:
+        flags |= OpenFlag.CREATE
+    elif flags & OpenFlag.CREATE:
+        raise InvalidParamError(f"{what} of {name!r}: creating it needs attributes")
+    request = CkptOpenRequest(
+        id=identifier,
+        size=CKPT_OPEN_REQUEST.size,
+        invocation=invocation,
+        attributes=(attributes or Attributes()).pack(),
+        checkpoint=number,
+        open_flags=flags,
+        name=packed_name(what, name),
+    )
+    return CKPT_OPEN_REQUEST.pack(request)

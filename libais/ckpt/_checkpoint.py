@@ -1,0 +1,280 @@
+"""The `Checkpoint` class, which reads and writes the sections of an open checkpoint."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_CHECKPOINT_REQUEST,
+    CKPT_OVERWRITE_REQUEST,
+    CKPT_RETENTION_REQUEST,
+    CKPT_SECTION_CREATE_REQUEST,
+    CKPT_SECTION_CREATE_RESPONSE,
+    CKPT_SECTION_REQUEST,
+    CKPT_STATUS_RESPONSE,
+    CKPT_SYNCHRONIZE_REQUEST,
+    DATA_MAX,
+    CkptCheckpointRequest,
+    CkptOverwriteRequest,
+    CkptRequest,
+    CkptRetentionRequest,
+    CkptSectionCreateRequest,
+    CkptSectionRequest,
+    CkptSectionsChosen,
+    CkptSynchronizeRequest,
+    pack_vectors,
+)
+from libais._common.call_thread import CallThread, awaitable
+from libais._common.closing import Closing
+from libais._common.sa_types import Name, as_bytes, to_time
+from libais.ckpt._handle import CheckpointHandle
+from libais.ckpt._iteration import SectionIteration
+from libais.ckpt._types import ReadParts, Section, Status, WriteParts, attributes_of
+from libais.ckpt._vectors import Reading, section_id, write_batches
+from libais.errors import BadHandleError, InvalidParamError
+
+
+class Checkpoint(Closing):
+    """An open checkpoint, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
+
+    The methods are named after the C functions: saCkptSectionCreate is `section_create`.  All except
+    `synchronize_async` have an asyncio variant with the prefix `a`: `await checkpoint.aread("state")`.
+
+    Every method raises BadHandleError after close(), LibraryError if the daemon has exited, and TryAgainError
+    if the daemon stays unavailable for longer than the handle's `retry_for`.  Methods that modify the
+    checkpoint raise AccessError without OpenFlag.WRITE, and NotExistError if there is no active replica (see
+    `active_replica_set`).
+    """
+
+    def __init__(
+        self, handle: CheckpointHandle[Any, Any], call_thread: CallThread, number: int, name: bytes
+    ) -> None:
+        self.name = name
+        self.call_thread = call_thread
+        self._handle = handle
+        self._number = number
+        self._closed = False
+
+    @property
+    def closed(self) -> bool:
+        """True if the checkpoint or its handle has been closed."""
+        return self._closed or self._handle.closed
+
+    def _check_open(self, what: str) -> None:
+        if self._closed:
+            raise BadHandleError(f"{what}: the checkpoint is closed")
+
+    def _request(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+        self._check_open(what)
+        return self._handle._request(what, parts)
+
+    def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+        self._check_open(what)
+        return self._handle._query(what, parts)
+
+    def _ask(self, what: str, request: CkptRequest) -> bytes:
+        head = CkptCheckpointRequest(request, CKPT_CHECKPOINT_REQUEST.size, self._number)
+        return self._request(what, CKPT_CHECKPOINT_REQUEST.pack(head))
+
+    def close(self) -> None:
+        """Close the checkpoint (saCkptCheckpointClose).  Closing it again has no effect."""
+        if not self.closed:
+            self._handle._close_checkpoint(self._number)
+            self._closed = True
+
+    def __repr__(self) -> str:
+        state = " closed" if self.closed else ""
+        return f"<libais.ckpt.Checkpoint {self.name!r}{state}>"
+
+    # --- the checkpoint ------------------------------------------------------------------------
+
+    def retention_duration_set(self, seconds: float | None) -> None:
+        """Set how long the checkpoint is kept after its last user closes it.  None keeps it indefinitely."""
+        request = CkptRetentionRequest(
+            CkptRequest.RETENTION_DURATION_SET, CKPT_RETENTION_REQUEST.size, to_time(seconds), self._number
+        )
+        self._request("saCkptCheckpointRetentionDurationSet", CKPT_RETENTION_REQUEST.pack(request))
+
+    def active_replica_set(self) -> None:
+        """Make this node's replica the active replica of a collocated checkpoint.
+
+        Raises BadOperationError if the checkpoint is not collocated.
+        """
+        self._ask("saCkptActiveReplicaSet", CkptRequest.ACTIVE_REPLICA_SET)
+
+    def status_get(self) -> Status:
+        """Return the checkpoint's attributes, number of sections and memory use."""
+        what = "saCkptCheckpointStatusGet"
+        head = CkptCheckpointRequest(CkptRequest.STATUS_GET, CKPT_CHECKPOINT_REQUEST.size, self._number)
+        response = self._query(what, CKPT_CHECKPOINT_REQUEST.pack(head))
+        answer = self._handle._unpack(what, CKPT_STATUS_RESPONSE, response)
+        return Status(attributes_of(answer.attributes), answer.section_count, answer.memory_used)
+
+    def synchronize(self) -> None:
+        """Wait until every replica has all writes.
+
+        Raises BadOperationError if the checkpoint's writes are already synchronous.
+        """
+        self._ask("saCkptCheckpointSynchronize", CkptRequest.SYNCHRONIZE)
+
+    def synchronize_async(self, invocation: int = 0) -> None:
+        """Start `synchronize` without waiting. A `Synchronized` event with `invocation` has the result."""
+        request = CkptSynchronizeRequest(
+            CkptRequest.SYNCHRONIZE_ASYNC, CKPT_SYNCHRONIZE_REQUEST.size, invocation, self._number
+        )
+        self._request("saCkptCheckpointSynchronizeAsync", CKPT_SYNCHRONIZE_REQUEST.pack(request))
+
+    # --- sections ------------------------------------------------------------------------------
+
+    def section_create(
+        self, section: Name = b"", data: Buffer = b"", expiration_time: float | None = None
+    ) -> bytes:
+        """Create a section and return its id.  If `section` is empty, the daemon generates an id.
+
+        expiration_time: the time.time() value at which the section is deleted, or None for never.
+        Raises ExistError, NoSpaceError if the checkpoint is full, and InvalidParamError if the id or the data
+        is longer than the checkpoint's attributes allow.
+        """
+        what = "saCkptSectionCreate"
+        content = as_bytes(data, what)
+        first = content[:DATA_MAX]
+        key = section_id(section, what)
+        request = CkptSectionCreateRequest(
+            CkptRequest.SECTION_CREATE,
+            CKPT_SECTION_CREATE_REQUEST.size + len(key) + len(first),
+            to_time(expiration_time),
+            len(content),
+            self._number,
+            len(key),
+            len(first),
+        )
+        response = self._request(what, [CKPT_SECTION_CREATE_REQUEST.pack(request), key, first])
+        size = self._handle._unpack(what, CKPT_SECTION_CREATE_RESPONSE, response).section_id_size
+        made = response[CKPT_SECTION_CREATE_RESPONSE.size :][:size]
+        self._write_rest(made, content)
+        return made
+
+    def section_delete(self, section: Name) -> None:
+        """Delete a section.  Raises NotExistError, or InvalidParamError for the default section."""
+        self._section_request("saCkptSectionDelete", CkptRequest.SECTION_DELETE, section, 0)
+
+    def section_expiration_time_set(self, section: Name, expiration_time: float | None) -> None:
+        """Set the time.time() value at which a section is deleted, or None for never.
+
+        Raises NotExistError, or InvalidParamError for the default section.
+        """
+        self._section_request(
+            "saCkptSectionExpirationTimeSet",
+            CkptRequest.EXPIRATION_TIME_SET,
+            section,
+            to_time(expiration_time),
+        )
+
+    def _section_request(self, what: str, identifier: CkptRequest, section: Name, time: int) -> None:
+        key = section_id(section, what)
+        request = CkptSectionRequest(
+            identifier, CKPT_SECTION_REQUEST.size + len(key), time, self._number, len(key)
+        )
+        self._request(what, [CKPT_SECTION_REQUEST.pack(request), key])
+
+    def section_overwrite(self, section: Name, data: Buffer) -> None:
+        """Replace a section's content.  Raises NotExistError, or InvalidParamError if `data` is too long."""
+        what = "saCkptSectionOverwrite"
+        content = as_bytes(data, what)
+        first = content[:DATA_MAX]
+        key = section_id(section, what)
+        request = CkptOverwriteRequest(
+            CkptRequest.OVERWRITE,
+            CKPT_OVERWRITE_REQUEST.size + len(key) + len(first),
+            len(content),
+            self._number,
+            len(key),
+            len(first),
+        )
+        self._request(what, [CKPT_OVERWRITE_REQUEST.pack(request), key, first])
+        self._write_rest(key, content)
+
+    def sections(
+        self, chosen: CkptSectionsChosen = CkptSectionsChosen.ANY, expiration_time: float | None = None
+    ) -> SectionIteration:
+        """Iterate over a snapshot of the checkpoint's sections (saCkptSectionIterationInitialize).
+
+        `chosen` selects the sections: ANY, FOREVER (those that never expire), LEQ_EXPIRATION_TIME or
+        GEQ_EXPIRATION_TIME (those that expire no later or no earlier than `expiration_time`), or CORRUPTED.
+        """
+        self._check_open("saCkptSectionIterationInitialize")
+        return SectionIteration(self._handle, self._number, chosen, to_time(expiration_time))
+
+    # --- data ----------------------------------------------------------------------------------
+
+    def write(self, section: Name, data: Buffer, offset: int = 0) -> None:
+        """Write `data` into a section at `offset`, extending the section if needed (saCkptCheckpointWrite).
+
+        Raises NotExistError, InvalidParamError if the section would exceed max_section_size, and NoSpaceError
+        if the checkpoint would exceed checkpoint_size.
+        """
+        self.write_parts([(section, offset, data)])
+
+    def write_parts(self, parts: WriteParts) -> None:
+        """Do several writes, each (section, offset, data). They are atomic up to 1,000,000 bytes in total."""
+        what = "saCkptCheckpointWrite"
+        for batch in write_batches(parts, what):
+            self._request(what, pack_vectors(CkptRequest.WRITE, self._number, batch.vectors))
+
+    def _write_rest(self, section: bytes, content: memoryview) -> None:
+        if len(content) > DATA_MAX:
+            self.write_parts([(section, DATA_MAX, content[DATA_MAX:])])
+
+    def read(self, section: Name = b"", size: int | None = None, offset: int = 0) -> bytes:
+        """Return up to `size` bytes of a section, starting at `offset` (saCkptCheckpointRead).
+
+        The local replica serves the read.  Raises NotExistError, InvalidParamError if `offset` is past the
+        end, and AccessError without OpenFlag.READ.
+        """
+        return self.read_parts([(section, offset, size)])[0]
+
+    def read_parts(self, parts: ReadParts) -> list[bytes]:
+        """Perform several reads, each (section, offset, size or None), and return their data.
+
+        The reads see one consistent state if they total at most 1,000,000 bytes.
+        """
+        what = "saCkptCheckpointRead"
+        reading = Reading(parts, what)
+        while batch := reading.next_batch():
+            try:
+                response = self._query(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))
+            except InvalidParamError:
+                # If the section has shrunk since the previous request, this part is complete.
+                if not reading.end_part():
+                    raise
+            else:
+                reading.take(batch, response)
+        return reading.results()
+
+    # --- for asyncio ---------------------------------------------------------------------------
+
+    @awaitable
+    def asections(
+        self, chosen: CkptSectionsChosen = CkptSectionsChosen.ANY, expiration_time: float | None = None
+    ) -> list[Section]:
+        """Return the sections that `sections` iterates over."""
+        with self.sections(chosen, expiration_time) as sections:
+            return list(sections)
+
+    async def aclose(self) -> None:
+        """The asyncio form of `close`.  It follows the calls that have been started."""
+        await awaitable(type(self).close)(self)
+    aretention_duration_set = awaitable(retention_duration_set)
+    aactive_replica_set = awaitable(active_replica_set)
+    astatus_get = awaitable(status_get)
+    asynchronize = awaitable(synchronize)
+    asection_create = awaitable(section_create)
+    asection_delete = awaitable(section_delete)
+    asection_expiration_time_set = awaitable(section_expiration_time_set)
+    asection_overwrite = awaitable(section_overwrite)
+    awrite = awaitable(write)
+    awrite_parts = awaitable(write_parts)
+    aread = awaitable(read)
+    aread_parts = awaitable(read_parts)

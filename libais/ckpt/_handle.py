@@ -1,0 +1,75 @@
+"""Bounds the reads of durable checkpoints, which the daemon does not answer while it has no quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from aisexec_ipc.client import LIMIT_NORMAL
+from aisexec_ipc.deadline import Deadline, Expired
+from aisexec_ipc.layout import Buffer
+from libais._common.opening import E, OpeningHandle, T
+from libais._common.timeouts import QUORUM_CHECK_INTERVAL
+from libais.errors import NoQuorumError, from_os_error
+
+R = TypeVar("R")
+
+
+class CheckpointHandle(OpeningHandle[E, T]):
+    """A handle whose calls raise NoQuorumError after `retry_for`, provided that they have had no effect.
+
+    The daemon answers a connection's requests in order, so a deferred read also blocks all later calls.
+    """
+
+    _needs_quorum = True
+
+    def _query(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
+        """Send a request that changes nothing, and return its response."""
+        request = super()._request
+        return self._while_quorate(what, self.retry_for, lambda: request(what, parts))
+
+    def _request(
+        self,
+        what: str,
+        parts: Sequence[Buffer] | Buffer,
+        *,
+        limit: int = LIMIT_NORMAL,
+        retry_for: float | None = None,
+        lenient: bool = False,
+        late: Callable[[bytes], object] | None = None,
+    ) -> bytes:
+        if self._connection.has_unanswered:
+            self._settle(what, self.retry_for)
+        return super()._request(what, parts, limit=limit, retry_for=retry_for, lenient=lenient, late=late)
+
+    def _close_checkpoint(self, number: int) -> None:
+        """Close a checkpoint.  Behind a deferred read, leave that to the next open or the handle's close."""
+        try:
+            if self._connection.has_unanswered:
+                self._settle("saCkptCheckpointClose", min(self.retry_for, QUORUM_CHECK_INTERVAL))
+        except NoQuorumError:
+            self._abandoned.append(number)
+        else:
+            self._cancel(number)
+
+    def _settle(self, what: str, seconds: float) -> None:
+        try:
+            self._while_quorate(what, seconds, self._connection.settle)
+        except OSError as error:
+            raise from_os_error(error, what) from None
+
+    def _while_quorate(self, what: str, seconds: float, call: Callable[[], R]) -> R:
+        """Run `call`.  Once `seconds` have passed, interrupt it if the node has no quorum; with 0, never."""
+        if seconds <= 0:
+            return call()
+        limit = Deadline(seconds, self._extension)
+        try:
+            with limit:
+                return call()
+        except Expired as expired:
+            if expired.deadline is not limit:
+                raise
+            raise NoQuorumError(what) from None
+
+    def _extension(self) -> float:
+        return 0.0 if self._lacks_quorum() else QUORUM_CHECK_INTERVAL

@@ -1,0 +1,64 @@
+"""Iteration over a checkpoint's sections."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_ITERATION_INITIALIZE_REQUEST,
+    CKPT_ITERATION_INITIALIZE_RESPONSE,
+    CKPT_ITERATION_REQUEST,
+    CkptIterationInitializeRequest,
+    CkptIterationRequest,
+    CkptRequest,
+    CkptSectionsChosen,
+    unpack_sections,
+)
+from libais._common.iteration import ServiceIteration
+from libais.ckpt._handle import CheckpointHandle
+from libais.ckpt._types import Section, section_of
+
+SECTIONS_AT_ONCE = 256
+
+
+class SectionIteration(ServiceIteration[Section]):
+    """An iterator over a snapshot of the sections.  It is finalized when exhausted or by a `with` block."""
+
+    def __init__(
+        self, handle: CheckpointHandle[Any, Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
+    ) -> None:
+        super().__init__(handle, "saCkptSectionIterationNext")
+        self._query = handle._query
+        self._ready: deque[Section] = deque()
+        what = "saCkptSectionIterationInitialize"
+        request = CkptIterationInitializeRequest(
+            CkptRequest.ITERATION_INITIALIZE,
+            CKPT_ITERATION_INITIALIZE_REQUEST.size,
+            time,
+            checkpoint,
+            chosen,
+        )
+        response = self._query(what, CKPT_ITERATION_INITIALIZE_REQUEST.pack(request))
+        self._number = handle._unpack(what, CKPT_ITERATION_INITIALIZE_RESPONSE, response).iteration
+
+    def __next__(self) -> Section:
+        return self._ready.popleft() if self._ready else super().__next__()
+
+    def _request_next(self) -> bytes:
+        return self._call("saCkptSectionIterationNext", CkptRequest.ITERATION_NEXT)
+
+    def _decode(self, response: bytes) -> Section:
+        self._ready.extend(section_of(packed, key) for packed, key in unpack_sections(response))
+        if not self._ready:
+            raise ValueError("the response contains no sections")
+        return self._ready.popleft()
+
+    def _request_finalize(self) -> None:
+        self._call("saCkptSectionIterationFinalize", CkptRequest.ITERATION_FINALIZE)
+
+    def _call(self, what: str, identifier: CkptRequest) -> bytes:
+        request = CkptIterationRequest(
+            identifier, CKPT_ITERATION_REQUEST.size, self._number, SECTIONS_AT_ONCE
+        )
+        return self._query(what, CKPT_ITERATION_REQUEST.pack(request))

@@ -1,0 +1,96 @@
+"""Data types of the checkpoint API.  Sizes are in bytes and times in seconds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptSection, CkptSectionState
+from libais._common.sa_types import NANOSECONDS, Name, from_time, to_time
+
+
+@dataclass(frozen=True, slots=True)
+class Attributes:
+    """The attributes with which a checkpoint is created (SaCkptCheckpointCreationAttributesT).
+
+    checkpoint_size: the limit on the data of all sections; None means max_sections * max_section_size.
+    max_sections: with 1, the checkpoint has only the default section b"", which always exists.
+    retention_duration: how long the checkpoint is kept after its last close; None means indefinitely.
+    creation_flags: when a write is acknowledged, and whether the checkpoint is COLLOCATED.
+    """
+
+    max_sections: int = 1
+    max_section_size: int = 1_000_000
+    max_section_id_size: int = 64
+    checkpoint_size: int | None = None
+    retention_duration: float | None = 0.0
+    creation_flags: CkptCreationFlag = CkptCreationFlag.WR_ALL_REPLICAS
+
+    def pack(self) -> CkptAttributes:
+        """Convert the attributes to their IPC form."""
+        size = self.checkpoint_size
+        return CkptAttributes(
+            checkpoint_size=self.max_sections * self.max_section_size if size is None else size,
+            retention_duration=to_time(self.retention_duration),
+            max_section_size=self.max_section_size,
+            max_section_id_size=self.max_section_id_size,
+            creation_flags=self.creation_flags,
+            max_sections=self.max_sections,
+        )
+
+
+def attributes_of(packed: CkptAttributes) -> Attributes:
+    """Convert attributes from their IPC form.  This is the inverse of `Attributes.pack`."""
+    return Attributes(
+        max_sections=packed.max_sections,
+        max_section_size=packed.max_section_size,
+        max_section_id_size=packed.max_section_id_size,
+        checkpoint_size=packed.checkpoint_size,
+        retention_duration=from_time(packed.retention_duration),
+        creation_flags=CkptCreationFlag(packed.creation_flags),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The current attributes and usage of a checkpoint (SaCkptCheckpointDescriptorT)."""
+
+    attributes: Attributes
+    number_of_sections: int
+    memory_used: int
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """The description of a section, as an iteration returns it (SaCkptSectionDescriptorT).
+
+    Times are time.time() values.  `expiration_time` is None if the section never expires.
+    """
+
+    section_id: bytes
+    size: int
+    expiration_time: float | None
+    last_update: float
+    state: CkptSectionState
+
+
+def section_of(packed: CkptSection, section_id: bytes) -> Section:
+    """Convert a section from its IPC form.  Raises ValueError for an unknown state."""
+    return Section(
+        section_id=section_id,
+        size=packed.section_size,
+        expiration_time=from_time(packed.expiration_time),
+        last_update=packed.last_update / NANOSECONDS,
+        state=CkptSectionState(packed.section_state),
+    )
+
+
+WritePart = tuple[Name, int, Buffer]
+"""One write: (section, offset, data)."""
+
+ReadPart = tuple[Name, int, int | None]
+"""One read: (section, offset, maximum size).  A size of None reads to the end."""
+
+WriteParts = Sequence[WritePart]
+ReadParts = Sequence[ReadPart]

@@ -1,0 +1,185 @@
+"""A connection to the key-value store with many calls under way, and blocking calls on top of it."""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import struct
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from aisexec_ipc import deadline, kv
+from aisexec_ipc.kv import Answer, Failure, Request
+from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.waiting import Waiter
+from libais._common.handle import ServiceHandle
+from libais.errors import (
+    CsException,
+    InvalidParamError,
+    LibraryError,
+    TimedOutError,
+    TryAgainError,
+    with_builtin,
+)
+from libais.kv._errors import describe, error_of, unanswered
+from libais.limits import EVENTS_PER_TURN, RETRY_PAUSE_MAX
+
+CONNECTION_LOST: Final = "the connection to the daemon has ended"
+NO_ANSWER: Final = "no answer within the timeout"
+
+
+class Pipeline(ServiceHandle[Answer]):
+    """Sends requests without waiting.  `events`, `aevents` or `dispatch` deliver their answers.
+
+    on_answer: the callback for `dispatch`.
+    """
+
+    _prefix = "kv"
+
+    def __init__(
+        self,
+        on_answer: Callable[[Answer], object] | None = None,
+        *,
+        retry_for: float = 0.0,
+        connect_timeout: float | None = None,
+        waiter: Waiter | None = None,
+    ) -> None:
+        self.on_answer = on_answer
+        self._numbers = itertools.count(1)
+        self._assembler = Assembler()
+        super().__init__(kv.SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+
+    def send(self, request: Request) -> int:
+        """Send a request, and return the number that its answers have as `call`.
+
+        Raises TryAgainError if the daemon does not keep up; nothing was sent then.
+        """
+        self._send(number := next(self._numbers), request)
+        return number
+
+    def _send(self, number: int, request: Request) -> None:
+        try:
+            self._connection.send(pack_call(number, request), wait=False)
+        except kv.RefusedError as refusal:
+            raise error_of(request, Failure(refusal.error)) from None
+        except struct.error as error:
+            advice = f"revisions, limits, leases and times must be integers of 64 bits ({error})"
+            raise with_builtin(InvalidParamError(describe(request), advice=advice)) from None
+        except OSError as error:
+            if error.errno == errno.EAGAIN:
+                raise with_builtin(TryAgainError(describe(request), advice=error.strerror)) from None
+            # The request may be in the ring, where the daemon could read it before it exited.
+            raise unanswered(request, LibraryError, CONNECTION_LOST) from None
+
+    def _decode(self, message: bytes) -> Answer | None:
+        try:
+            return self._assembler.feed(message)
+        except struct.error as error:
+            raise ValueError(f"malformed answer: {error}") from None
+
+    def _call_back(self, event: Answer) -> None:
+        if self.on_answer is not None:
+            self.on_answer(event)
+
+
+class _Call:
+    """A blocking call.  Its thread sleeps by acquiring `gate`."""
+
+    __slots__ = ("answer", "gate")
+
+    def __init__(self, gate: Any) -> None:
+        self.answer: Answer | None = None
+        self.gate = gate
+        gate.acquire()
+
+    def wake(self) -> None:
+        try:  # noqa: SIM105 (contextlib.suppress would be a tenth of a call's time)
+            self.gate.release()
+        except (RuntimeError, ValueError):  # it is awake; gevent raises ValueError
+            pass
+
+
+class Calls:
+    """Blocking calls of many threads on one pipeline.
+
+    One waiting thread reads the answers for all, and wakes a successor when it has its own.  A call that is
+    alone therefore involves no other thread.
+    """
+
+    def __init__(self, pipeline: Pipeline) -> None:
+        self.pipeline = pipeline
+        self._waiter = pipeline._waiter
+        self._reading: Any = self._waiter.lock()
+        self._unanswered: dict[int, _Call] = {}
+        self._taken = 0
+
+    def call(self, request: Request, end: float) -> Answer:
+        """Send a request once, and wait until the monotonic time `end` for an answer that is no Failure."""
+        number, call = next(self.pipeline._numbers), _Call(self._waiter.lock())
+        self._unanswered[number] = call
+        try:
+            self._send(number, request, end)
+            answer = self._wait(call, request, end)
+        finally:
+            self._unanswered.pop(number, None)
+            if self._unanswered and not self._reading.locked():
+                for successor in list(self._unanswered.values())[:1]:
+                    successor.wake()
+        if isinstance(answer.result, Failure):
+            raise error_of(request, answer.result)
+        return answer
+
+    def _send(self, number: int, request: Request, end: float) -> None:
+        while True:
+            try:
+                return self.pipeline._send(number, request)
+            except TryAgainError:
+                if time.monotonic() >= end:
+                    raise
+            deadline.check()
+            self._waiter.sleep(RETRY_PAUSE_MAX)
+
+    def _wait(self, call: _Call, request: Request, end: float) -> Answer:
+        try:
+            while call.answer is None and (left := end - time.monotonic()) > 0:
+                pause = min(left, deadline.CHECK_INTERVAL)
+                if self._reading.acquire(False):
+                    try:
+                        if call.answer is None:
+                            self._read(call, pause)
+                    finally:
+                        self._reading.release()
+                elif not call.gate.acquire(True, pause):
+                    deadline.check()
+        except (OSError, CsException):
+            self.pipeline.close()
+            if call.answer is None:
+                raise unanswered(request, LibraryError, CONNECTION_LOST) from None
+        except deadline.Expired:
+            if not kv.may_write(request):
+                raise
+        if call.answer is None:
+            raise unanswered(request, TimedOutError, NO_ANSWER)
+        return call.answer
+
+    def _read(self, own: _Call, timeout: float) -> None:
+        """Wait for answers, and pass on those that have arrived."""
+        pipeline = self.pipeline
+        if not pipeline._connection.wait_event(timeout):
+            return
+        try:
+            while (answer := pipeline._take()) is not None:
+                self._taken += 1
+                if self._taken % EVENTS_PER_TURN == 0:
+                    pipeline._acknowledge()
+                if (call := self._unanswered.pop(answer.call, None)) is None:
+                    continue  # it has timed out
+                call.answer = answer
+                if call is not own:
+                    call.wake()
+                elif not self._unanswered:
+                    return
+        except BaseException:
+            pipeline.close()  # an interruption may have dropped a part of an answer
+            raise

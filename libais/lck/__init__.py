@@ -1,0 +1,633 @@
+"""The lock service: cluster-wide locks and leader election (SA Forum B.03.01).
+
+    with lck.Handle() as locks:
+        with locks.exclusive("nightly-report", timeout=10) as lock:
+            write(report, number=lock.number)
+
+    with locks.leader("scheduler", value="10.0.0.1:8080"):      # waits until this program leads
+        ...
+    locks.who_leads("scheduler").value
+
+With asyncio, use `async with locks.aexclusive("nightly-report") as lock`, `ashared` and `aleader`.
+
+A process holds a lock until it releases it, exits, or its node drops out of the cluster.  `lock.lost` is true
+once another program may hold the lock.  `lock.number` is a fencing token, which increases with every grant.
+Send it with each write to an external system, so that the system can reject a stale holder.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
+
+For threads, greenlets and fork, see `libais.cpg`.  A thread that waits for a lock blocks no other thread.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import select
+import sys
+import threading
+import weakref
+from collections import deque
+from collections.abc import Callable, Iterator
+from types import TracebackType
+from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
+
+from aisexec_ipc import deadline
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.lck import (
+    LCK_FREE_REQUEST,
+    LCK_LIST_REQUEST,
+    LCK_LIST_RESPONSE,
+    LCK_LISTED,
+    LCK_LOCK_REQUEST,
+    LCK_LOCK_RESPONSE,
+    LCK_LOST_NOTICE,
+    LCK_OPEN_REQUEST,
+    LCK_RESOURCE_REQUEST,
+    LCK_UNLOCK_REQUEST,
+    LCK_WAIT_REQUEST,
+    SERVICE_NAME,
+    LckFlag,
+    LckFreeRequest,
+    LckHolding,
+    LckListRequest,
+    LckLockRequest,
+    LckMode,
+    LckNotice,
+    LckOpenFlag,
+    LckOpenRequest,
+    LckRequest,
+    LckResourceRequest,
+    LckStatus,
+    LckUnlockRequest,
+    LckWaitRequest,
+)
+from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.waiting import Waiter
+from libais._common.sa_types import Name, decode, encode, packed_name, to_time
+from libais._common.threads import in_thread, threaded, threaded_list, to_completion
+from libais._common.types import Dispatch
+from libais._common.waiting_calls import WaitingHandle
+from libais.errors import (
+    BadHandleError,
+    CsException,
+    ExistError,
+    LibraryError,
+    NoQuorumError,
+    NoResourcesError,
+    NotExistError,
+    TimedOutError,
+    from_os_error,
+)
+from libais.lck._idle import IdleResources
+from libais.lck._watch import Watch
+from libais.limits import IDLE_LOCK_NAMES_MAX
+
+if TYPE_CHECKING:
+    from libais.lck._leaders import Leader, LeaderValues
+    from libais.lck._pending import PendingLock
+
+__all__ = [
+    "DeadlockError",
+    "Dispatch",
+    "Handle",
+    "Leadership",
+    "Lock",
+    "LockedError",
+    "Lost",
+    "Mode",
+    "Taken",
+]
+
+Mode = LckMode
+
+
+_threads = itertools.count(1)
+
+
+class _Thread(threading.local):
+    """Gives each thread a unique number.  The system's thread ids are unsuitable, because they are reused."""
+
+    def __init__(self) -> None:
+        self.number = next(_threads)
+
+
+_thread = _Thread()
+_tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
+
+
+def _owner() -> int:
+    """Return the owner id of the current asyncio task or thread, which deadlock detection uses."""
+    asyncio = sys.modules.get("asyncio")
+    loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
+    task = asyncio and loop and asyncio.current_task(loop)
+    return _thread.number if task is None else _tasks.setdefault(task, next(_threads))
+
+
+class LockedError(TimedOutError):
+    """Another owner holds the lock, and it did not become free within the timeout."""
+
+    advice = "`aisctl lock list` shows the holder"
+
+
+class DeadlockError(ExistError):
+    """The lock's holder is this thread, or waits directly or indirectly for a lock that this thread holds."""
+
+    advice = "release this thread's lock first, or acquire locks in the same order everywhere"
+
+
+class Lost(NamedTuple):
+    """An event that reports a lost lock.  Another program may now hold it."""
+
+    lock: Lock | None
+    """The lost lock, or None if it has since been released."""
+
+
+class Taken(NamedTuple):
+    """A lock that a program in the cluster holds or waits for, as listed by `Handle.taken`."""
+
+    name: bytes
+    node: int
+    pid: int
+    mode: Mode
+    waits: bool
+    left_behind: bool
+    """True for an orphan lock, whose program has exited.  `Handle.purge` releases it."""
+    since: float
+    """When the lock was granted or requested, in seconds since the epoch by its node's clock."""
+    number: int
+
+
+class Lock:
+    """A granted lock, returned by `Handle.exclusive` and `Handle.shared`.  A `with` block releases it."""
+
+    def __init__(self, handle: Handle, id: int, resource: int, name: bytes, mode: Mode, number: int) -> None:
+        self.name = name
+        self.mode = mode
+        self.number = number
+        """The fencing token.  It is higher than that of every lock granted earlier, on any node."""
+        self.id = id
+        """The number that identifies the lock on this connection."""
+        self._resource = resource
+        self._handle = handle
+        self._lost = False
+        self._released = False
+        self._watch: Watch | None = None
+
+    @property
+    def handle(self) -> Handle:
+        """The connection that holds the lock."""
+        return self._handle
+
+    @property
+    def released(self) -> bool:
+        """True after release()."""
+        return self._released
+
+    @property
+    def lost(self) -> bool:
+        """True if another program may now hold the lock, or if the daemon has exited."""
+        if not self._lost and not self._released:
+            self._handle._poll_lost()
+        return self._lost
+
+    def check(self) -> None:
+        """Raise NotExistError if the lock is lost."""
+        if self.lost:
+            raise NotExistError(
+                f"lock {self.name!r} is lost: the node was cut off from the cluster",
+                advice="stop using what the lock protects, then acquire it again",
+            )
+
+    def fileno(self) -> int:
+        """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it."""
+        socket = self._handle.fileno()
+        with self._handle._dispatch_lock:
+            watch = self._watch = self._watch or Watch(socket)
+        if self._lost:
+            watch.set()
+        return watch.fileno()
+
+    def _set_lost(self) -> None:
+        self._lost = True
+        if self._watch is not None:
+            self._watch.set()
+
+    def release(self) -> None:
+        """Release the lock.  This has no effect if the lock is already released or lost."""
+        if not self._released:
+            self._released = True
+            self._handle._release(self)
+
+    async def arelease(self) -> None:
+        """Release the lock from asyncio.  It is released even if the task is cancelled meanwhile."""
+        await to_completion(self.release)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.release()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.arelease()
+
+    def __repr__(self) -> str:
+        state = "released" if self._released else "lost" if self._lost else self.mode.name.lower()
+        return f"<libais.lck.Lock {self.name!r} {state}>"
+
+
+L = TypeVar("L", bound=Lock)
+
+
+class Leadership(Lock):
+    """The lock that a leader holds, returned by `Handle.leader`."""
+
+    def say(self, value: Name) -> None:
+        """Publish a new value, which `Handle.who_leads` then returns."""
+        self._handle._leaders().store(self.name, self.number, encode(value))
+
+    asay = threaded(say)
+
+    def release(self) -> None:
+        """Step down, so that another program can lead.  A second call has no effect."""
+        try:
+            if not self.released and not self.lost:
+                self._handle._leaders().forget(self.name)
+        finally:
+            super().release()
+
+
+class Handle(WaitingHandle[Lost]):
+    """A connection to the lock service (saLckInitialize).  Closing it releases its locks.
+
+    To learn of a lost lock at once, iterate over `events`, or wait until `Lock.fileno()` is readable and then
+    check `Lock.lost`.  The handle's own `fileno()` does not show a notice that any `Lock.lost` has read.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it has no lock service,
+    TryAgainError if it is not ready, and AccessError if the user may not connect.
+    """
+
+    _prefix = "saLck"
+    _needs_quorum = True
+
+    def __init__(
+        self,
+        *,
+        retry_for: float = 10.0,
+        connect_timeout: float | None = None,
+        waiter: Waiter | None = None,
+    ) -> None:
+        self._idle = IdleResources()
+        """Each open resource serves one lock at a time, and is here in between."""
+        self._numbers = itertools.count(1)
+        self._locks: dict[int, Lock] = {}
+        self._values: LeaderValues | None = None
+        self._seen: deque[Lost] = deque()
+        """Events that `Lock.lost` has read and that the program has not yet received."""
+        self._watches: set[Watch] = set()
+        """One for each thread or task that waits for an event."""
+        super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
+
+    # --- locks ---------------------------------------------------------------------------------
+
+    def exclusive(self, name: Name, timeout: float | None = None) -> Lock:
+        """Acquire an exclusive lock on `name`, which is created if necessary (saLckResourceLock).
+
+        timeout: seconds to wait for the lock; None waits indefinitely, and 0 does not wait.
+        Raises LockedError on timeout, DeadlockError if the holder waits for this thread, TryAgainError if the
+        node has no quorum and the call may not wait, and NoResourcesError at a limit in the lck section of
+        corosync.conf.
+        """
+        return self._lock(Lock, name, Mode.EXCLUSIVE, timeout)
+
+    def shared(self, name: Name, timeout: float | None = None) -> Lock:
+        """Acquire a shared lock on `name`.  For the arguments and errors, see `exclusive`."""
+        return self._lock(Lock, name, Mode.SHARED, timeout)
+
+    def aexclusive(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
+        """Acquire an exclusive lock with `async with` or `await`.  Each task is a separate owner."""
+        return self._pending(
+            lambda owner, number: self._lock(Lock, name, Mode.EXCLUSIVE, timeout, owner, number)
+        )
+
+    def ashared(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
+        """Acquire a shared lock with `async with` or `await`."""
+        return self._pending(
+            lambda owner, number: self._lock(Lock, name, Mode.SHARED, timeout, owner, number)
+        )
+
+    def _pending(self, lock: Callable[[int, int], L]) -> PendingLock[L]:
+        from libais.lck._pending import PendingLock
+
+        owner, number = _owner(), next(self._numbers)
+        return PendingLock(lambda: lock(owner, number), lambda: self._unlock(number))
+
+    def _lock(
+        self,
+        kind: type[L],
+        name: Name,
+        mode: Mode,
+        timeout: float | None,
+        owner: int | None = None,
+        number: int | None = None,
+    ) -> L:
+        what = "saLckResourceLock"
+        key = encode(name)
+        resource = self._open(key)
+        number = next(self._numbers) if number is None else number
+        flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
+        request = LckLockRequest(
+            LckRequest.LOCK,
+            LCK_LOCK_REQUEST.size,
+            resource,
+            number,
+            _owner() if owner is None else owner,
+            0,
+            to_time(timeout),
+            mode,
+            flags,
+        )
+        status = None
+        # Another thread may read the notice of the loss before this one has read the grant.
+        lock = self._locks[number] = kind(self, number, resource, key, mode, 0)
+        try:
+            outcome, _ = self._resolve(what, LCK_LOCK_REQUEST.pack(request), LCK_LOCK_RESPONSE, _wait_for)
+            lock.number, status = outcome.number, outcome.status
+        except TimedOutError:
+            advice = NoQuorumError.advice if self._lacks_quorum() else None
+            text = f"{what}: {key!r} did not become free within {timeout} s"
+            raise LockedError(text, advice=advice) from None
+        except CsException:
+            raise
+        except BaseException:
+            self._unlock(number)  # the call was interrupted, but the lock may still be granted
+            raise
+        finally:
+            if status != LckStatus.GRANTED:
+                del self._locks[number]
+                self._idle.put(key, resource)
+        if status == LckStatus.GRANTED:
+            return lock
+        if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
+            raise DeadlockError(f"{what}: the holder of {key!r} waits for this thread")
+        raise LockedError(f"{what}: {key!r} is not free")
+
+    def _open(self, name: bytes) -> int:
+        """Return the number of an idle open resource for `name`, opening one if necessary."""
+        number = self._idle.take(name)
+        if number is not None:
+            return number
+        self._close_idle(keep=IDLE_LOCK_NAMES_MAX - 1)
+        while True:
+            try:
+                return self._open_resource(name)
+            except NoResourcesError as error:
+                if not self._close_idle(keep=0):
+                    raise NoResourcesError(
+                        error.what,
+                        advice=f"cannot lock {decode(name)!r}: too many lock names are in use, "
+                        f"{len(self._locks)} of them on this handle (limits: lck.opens and lck.resources)",
+                    ) from None
+
+    def _open_resource(self, name: bytes) -> int:
+        what = "saLckResourceOpen"
+        number = next(self._numbers)
+        request = LckOpenRequest(
+            LckRequest.RESOURCE_OPEN,
+            LCK_OPEN_REQUEST.size,
+            number,
+            LckOpenFlag.CREATE,
+            packed_name(what, name),
+        )
+        try:
+            self._request(what, LCK_OPEN_REQUEST.pack(request))
+        except CsException:
+            raise
+        except BaseException:
+            self._idle.put(None, number)  # the call was interrupted, but the open may still succeed
+            raise
+        return number
+
+    def _close_idle(self, keep: int) -> bool:
+        """Close all but `keep` idle resources.  Return True if there were more."""
+        has_closed = False
+        while (number := self._idle.take_surplus(keep)) is not None:
+            self._close_resource(number)
+            has_closed = True
+        return has_closed
+
+    def _close_resource(self, number: int) -> None:
+        request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
+        try:
+            self._request("saLckResourceClose", LCK_RESOURCE_REQUEST.pack(request))
+        except BadHandleError:
+            self._check_open("saLckResourceClose")  # otherwise an interrupted open had failed
+        except BaseException:
+            self._idle.put(None, number)
+            raise
+
+    def _release(self, lock: Lock) -> None:
+        self._locks.pop(lock.id, None)
+        if not self.closed:
+            try:
+                self._unlock(lock.id)
+            finally:
+                self._idle.put(lock.name, lock._resource)
+
+    def _unlock(self, number: int) -> None:
+        request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
+        try:
+            self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
+        except (NotExistError, LibraryError, BadHandleError):
+            pass  # the lock is already lost
+        except deadline.Expired:
+            in_thread(lambda: self._unlock(number))  # a timeout must not leave a lock without an owner
+            raise
+
+    def lease_left(self) -> float:
+        """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
+
+        This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
+        never take over automatically, or if the daemon is older than 1.3.4.
+        """
+        request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
+        left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket
+        return (left - 1) / 1000 if left else float("inf")
+
+    alease_left = threaded(lease_left)
+
+    def forget(self, name: Name) -> None:
+        """Close the resources that the handle keeps open for later locks on `name` (saLckResourceClose).
+
+        No program needs this, because the handle closes the least recently used resources by itself.
+        """
+        while (number := self._idle.take(encode(name))) is not None:
+            self._close_resource(number)
+
+    # --- leaders -------------------------------------------------------------------------------
+
+    def leader(self, name: Name, value: Name = b"", timeout: float | None = None) -> Leadership:
+        """Wait to become the leader for `name`: acquire its exclusive lock and publish `value`.
+
+        value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
+        Raises the errors of `exclusive` and of checkpoints.
+        """
+        return self._lead(name, value, timeout, _owner(), next(self._numbers))
+
+    def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
+        """Become the leader for `name` with `async with` or `await`.  See `leader`."""
+        return self._pending(lambda owner, number: self._lead(name, value, timeout, owner, number))
+
+    def _lead(self, name: Name, value: Name, timeout: float | None, owner: int, number: int) -> Leadership:
+        lock = self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner, number)
+        try:
+            lock.say(value)
+        except BaseException:
+            lock.release()
+            raise
+        return lock
+
+    def who_leads(self, name: Name) -> Leader | None:
+        """Return the holder of the exclusive lock on `name` with its published value, or None."""
+        from libais.lck._leaders import Leader
+
+        key = encode(name)
+        for taken in self.taken():
+            if taken.name == key and not taken.waits and taken.mode == Mode.EXCLUSIVE:
+                value = self._leaders().load(key, taken.number)
+                return Leader(taken.node, taken.pid, value, taken.since, taken.number)
+        return None
+
+    awho_leads = threaded(who_leads)
+
+    def _leaders(self) -> LeaderValues:
+        """Return the store of leader values.  It is loaded on first use, because most programs only lock."""
+        from libais.lck._leaders import LeaderValues
+
+        if self._values is None:
+            self._values = LeaderValues(self.retry_for, self._waiter, self._directory)
+        return self._values
+
+    def close(self) -> None:
+        """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
+        super().close()
+        self._set_all_lost()
+        if getattr(self, "_values", None) is not None:
+            self._leaders().close()
+
+    # --- administration ------------------------------------------------------------------------
+
+    def taken(self) -> Iterator[Taken]:
+        """Iterate over all locks in the cluster by name, with holders before waiters."""
+        what = "taken"
+        skip = 0
+        while True:
+            request = LckListRequest(LckRequest.LIST, LCK_LIST_REQUEST.size, skip)
+            answer = self._request(what, LCK_LIST_REQUEST.pack(request))
+            count = self._unpack(what, LCK_LIST_RESPONSE, answer).locks
+            for index in range(count):
+                found = LCK_LISTED.unpack(answer, LCK_LIST_RESPONSE.size + index * LCK_LISTED.size)
+                yield Taken(
+                    name_of(found.name),
+                    found.nodeid,
+                    found.pid,
+                    Mode(found.mode),
+                    found.holding == LckHolding.WAITED_FOR,
+                    found.holding == LckHolding.ORPHANED,
+                    found.since / 1e9,
+                    found.number,
+                )
+            skip += count
+            if not count:
+                return
+
+    ataken = threaded_list(taken)
+
+    def free(self, name: Name, node: int, pid: int) -> None:
+        """Revoke the locks that a process, such as a hung one, has on `name`.  The process is notified.
+
+        Raises NotExistError if the process has no lock on `name`.
+        """
+        what = "free"
+        request = LckFreeRequest(LckRequest.FREE, LCK_FREE_REQUEST.size, node, pid, packed_name(what, name))
+        self._request(what, LCK_FREE_REQUEST.pack(request))
+
+    def purge(self, name: Name) -> None:
+        """Release orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge)."""
+        key = encode(name)
+        number = self._open(key)
+        request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, number)
+        self._request("saLckLockPurge", LCK_RESOURCE_REQUEST.pack(request))
+        self._idle.put(key, number)
+
+    afree = threaded(free)
+    apurge = threaded(purge)
+
+    # --- events --------------------------------------------------------------------------------
+
+    def _poll_lost(self) -> None:
+        """Update the locks' `lost` flags without blocking.  The events stay queued for the program."""
+        try:
+            with self._dispatch_lock:
+                while (event := super()._take()) is not None:
+                    self._seen.append(event)
+                    for watch in self._watches:
+                        watch.set()
+            super()._wait(0.0)
+        except (LibraryError, BadHandleError):
+            self._set_all_lost()
+
+    def _set_all_lost(self) -> None:
+        for lock in list(self._locks.values()):
+            lock._set_lost()
+
+    def _take(self) -> Lost | None:
+        return self._seen.popleft() if self._seen else super()._take()
+
+    def _wait(self, timeout: float | None) -> bool:
+        if self._seen or super()._wait(0.0):
+            return True
+        if timeout is not None and timeout <= 0:
+            return bool(self._seen)
+        try:
+            with self._watch_events() as descriptor:
+                return bool(deadline.poll(self._waiter, descriptor, select.POLLIN, timeout))
+        except OSError as error:
+            raise from_os_error(error, "dispatch") from None
+
+    @contextlib.contextmanager
+    def _watch_events(self) -> Iterator[int]:
+        """Yield a descriptor that also becomes readable if `Lock.lost` takes the event off the socket."""
+        with super()._watch_events() as socket:
+            watch = Watch(socket)
+            try:
+                with self._dispatch_lock:
+                    self._watches.add(watch)
+                    if self._seen:
+                        watch.set()
+                yield watch.fileno()
+            finally:
+                with self._dispatch_lock:
+                    self._watches.discard(watch)
+
+    def _decode(self, message: bytes) -> Lost | None:
+        if RESPONSE_HEADER.unpack(message).id != LckNotice.LOST:
+            return None
+        lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)
+        if lock is not None:
+            lock._set_lost()
+        return Lost(lock)
+
+    def _call_back(self, event: Lost) -> None:
+        """Do nothing: there is no callback, and a program that dispatches checks `Lock.lost`."""
+
+
+def _wait_for(ticket: int) -> bytes:
+    return LCK_WAIT_REQUEST.pack(LckWaitRequest(LckRequest.WAIT, LCK_WAIT_REQUEST.size, ticket))

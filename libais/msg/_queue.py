@@ -1,0 +1,291 @@
+"""The `Queue` class, which receives messages from an open queue."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
+from itertools import islice, takewhile
+from typing import Any
+
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.msg import (
+    ANY_NUMBER,
+    ANY_SIZE,
+    MSG_GET_MANY_REQUEST,
+    MSG_GET_REQUEST,
+    MSG_QUEUE_REQUEST,
+    MSG_RECEIVED_RESPONSE,
+    MSG_RETENTION_REQUEST,
+    MSG_THRESHOLDS_REQUEST,
+    MSG_THRESHOLDS_RESPONSE,
+    MSG_WAIT_REQUEST,
+    MsgGetManyRequest,
+    MsgGetRequest,
+    MsgQueueRequest,
+    MsgRequest,
+    MsgRetentionRequest,
+    MsgThresholds,
+    MsgThresholdsRequest,
+    MsgWaitRequest,
+    parts_of,
+    split_responses,
+)
+from libais._common.closing import Closing
+from libais._common.sa_types import Name, to_time
+from libais._common.threads import cancellable, threaded
+from libais._common.waiting_calls import WaitingHandle
+from libais.errors import (
+    BadHandleError,
+    InterruptError,
+    InvalidParamError,
+    LibraryError,
+    NoQuorumError,
+    NotExistError,
+    TimedOutError,
+)
+from libais.msg._types import CancelledError, EmptyError, Message, to_message
+
+Reply = Callable[[int, Buffer, int, int, Name], bool]
+"""A function that sends a reply: (sender id, data, type, version, sender name) -> whether it was awaited."""
+
+
+def wait_for(ticket: int) -> bytes:
+    """Build the request that blocks until the message for `ticket` arrives."""
+    return MSG_WAIT_REQUEST.pack(MsgWaitRequest(MsgRequest.WAIT, MSG_WAIT_REQUEST.size, ticket))
+
+
+def received(what: str, answer: bytes, reply: Reply) -> Message:
+    """Decode the message in a response."""
+    head = MSG_RECEIVED_RESPONSE.unpack(answer)
+    try:
+        sender, data = parts_of(answer, MSG_RECEIVED_RESPONSE.size, head.message)
+    except ValueError as error:
+        raise LibraryError(f"{what}: {error}") from None
+    return to_message(head, sender, data, functools.partial(reply, head.sender_id))
+
+
+def _has_message(answer: bytes) -> bool:
+    head = MSG_RECEIVED_RESPONSE.unpack(answer)
+    return head.error == CsError.OK and not head.ticket
+
+
+class Queue(Closing):
+    """An open queue, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
+
+    `for message in queue` receives messages until the queue is closed or `cancel` is called.  So does
+    `async for`, and the blocking methods have an asyncio form with the prefix `a`.
+    """
+
+    def __init__(
+        self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes, is_durable: bool = False
+    ) -> None:
+        self.name = name
+        self.number = number
+        """The number that identifies the queue on this connection."""
+        self._handle = handle
+        self._reply = reply
+        self._is_durable = is_durable
+        self._late: deque[bytes] = deque()
+        """Responses not yet returned to the program.  Their messages have already left the daemon's queue."""
+        self._closed = False
+
+    @property
+    def closed(self) -> bool:
+        """True if the queue or its handle has been closed."""
+        return self._closed or self._handle.closed
+
+    def get(self, timeout: float | None = None) -> Message:
+        """Remove and return the oldest message of the highest priority (saMsgMessageGet).
+
+        timeout: seconds to wait for a message; None waits indefinitely, and 0 does not wait.
+        Raises EmptyError on timeout, and CancelledError if the queue is closed or `cancel` is called
+        meanwhile.
+        """
+        return received("saMsgMessageGet", self._get(timeout), self._reply)
+
+    async def aget(self, timeout: float | None = None) -> Message:
+        """The asyncio form of `get`.  A message that arrives for a cancelled task goes to the next call."""
+        answer = await cancellable(lambda: self._get(timeout), self._late.appendleft)
+        return received("saMsgMessageGet", answer, self._reply)
+
+    def _get(self, timeout: float | None) -> bytes:
+        what = "saMsgMessageGet"
+        self._check_open(what)
+        self._handle._settle(what)  # the response to an interrupted `get` may have the message
+        answer = self._take_buffered()
+        if answer is None:
+            answer = self._next(what, timeout)
+            if self._late:
+                self._late.append(answer)  # store it first: the next step can be interrupted too
+                answer = self._take_buffered() or self._next(what, timeout)
+        return answer
+
+    def get_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
+        """Wait for a message as `get` does, and return up to `most` messages with one call.
+
+        All returned messages have left the queue, so they are lost if the program dies before processing
+        them.
+        """
+        return self._get_many(most, timeout)[0]
+
+    async def aget_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
+        """The asyncio form of `get_many`.  Messages that arrive for a cancelled task go to the next call."""
+        messages, _ = await cancellable(
+            lambda: self._get_many(most, timeout), lambda taken: self._late.extendleft(reversed(taken[1]))
+        )
+        return messages
+
+    def _get_many(self, most: int, timeout: float | None) -> tuple[list[Message], list[bytes]]:
+        """Return the messages, and the responses that contained them."""
+        what = "get_many"
+        self._check_open(what)
+        if most < 1:
+            raise InvalidParamError(f"{what}: most is {most}; it must be at least 1")
+        if not self._late:
+            self._fetch(what, most)
+        answers = list(takewhile(_has_message, islice(self._late, most)))
+        if not answers:
+            answer = self._get(timeout)
+            return [received(what, answer, self._reply)], [answer]
+        messages = [received(what, answer, self._reply) for answer in answers]
+        for _ in answers:
+            self._late.popleft()
+        return messages, answers
+
+    def _fetch(self, what: str, most: int) -> None:
+        """Append the available messages to `_late`, where an interruption cannot lose them."""
+
+        def keep(answer: bytes) -> None:
+            self._late.extend(split_responses(answer))
+
+        size = MSG_GET_MANY_REQUEST.size
+        request = MsgGetManyRequest(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
+        with contextlib.suppress(InvalidParamError):  # daemons before 1.3 lack GET_MANY
+            keep(self._handle._request(what, MSG_GET_MANY_REQUEST.pack(request), late=keep))
+
+    def _next(self, what: str, timeout: float | None) -> bytes:
+        size = MSG_GET_REQUEST.size
+        request = MSG_GET_REQUEST.pack(
+            MsgGetRequest(MsgRequest.GET, size, self.number, to_time(timeout), ANY_SIZE)
+        )
+        layout = MSG_RECEIVED_RESPONSE
+        try:
+            return self._handle._resolve(what, request, layout, wait_for, self._late.append, self._cancel)[1]
+        except TimedOutError:
+            lacks_quorum = self._is_durable and timeout and self._handle._lacks_quorum()
+            advice = NoQuorumError.advice if lacks_quorum else None
+            text = f"{what}: no message in {self.name!r} within {timeout} s"
+            raise EmptyError(text, advice=advice) from None
+        except InterruptError:
+            raise CancelledError(f"{what}: {self.name!r}") from None
+
+    def _take_buffered(self) -> bytes | None:
+        """Return the first buffered response with a message, cancelling any interrupted waits before it."""
+        while self._late:
+            answer = self._late.popleft()
+            head = MSG_RECEIVED_RESPONSE.unpack(answer)
+            if head.ticket:
+                try:
+                    self._cancel(head.ticket)
+                except BaseException:
+                    self._late.appendleft(answer)
+                    raise
+            elif head.error == CsError.OK:
+                return answer
+        return None
+
+    def _cancel(self, ticket: int) -> None:
+        """Cancel an interrupted wait, so that it takes no message unless one is already in flight."""
+        request = MsgWaitRequest(MsgRequest.GIVE_UP, MSG_WAIT_REQUEST.size, ticket)
+        with contextlib.suppress(NotExistError):
+            self._handle._request("saMsgMessageGet", MSG_WAIT_REQUEST.pack(request))
+
+    def __iter__(self) -> Iterator[Message]:
+        while not self.closed:
+            try:
+                message = self.get()
+            except CancelledError:
+                return
+            except BadHandleError:
+                if not self._handle.closed:
+                    raise
+                return
+            yield message
+
+    async def __aiter__(self) -> AsyncIterator[Message]:
+        while not self.closed:
+            try:
+                message = await self.aget()
+            except CancelledError:
+                return
+            except BadHandleError:
+                if not self._handle.closed:
+                    raise
+                return
+            yield message
+
+    def cancel(self) -> None:
+        """Wake calls that wait for a message (saMsgMessageCancel). Raises NotExistError if none waits."""
+        self._ask("saMsgMessageCancel", MsgRequest.CANCEL)
+
+    def retention_time_set(self, seconds: float) -> None:
+        """Set how long the queue is kept after it is closed (saMsgQueueRetentionTimeSet).
+
+        Raises BadOperationError if the queue is persistent or unlinked.
+        """
+        request = MsgRetentionRequest(
+            MsgRequest.RETENTION_TIME_SET, MSG_RETENTION_REQUEST.size, self.number, to_time(seconds)
+        )
+        self._request("saMsgQueueRetentionTimeSet", MSG_RETENTION_REQUEST.pack(request))
+
+    def thresholds_set(self, reached: tuple[int, ...], available: tuple[int, ...]) -> None:
+        """Set the queue's capacity thresholds, in bytes per priority (saMsgQueueCapacityThresholdsSet).
+
+        The queue counts as full from `reached` upwards, and as available again below `available`.  Both
+        transitions are published on the event channel `msg`.
+        """
+        thresholds = MsgThresholds(reached, available)
+        request = MsgThresholdsRequest(
+            MsgRequest.THRESHOLDS_SET, MSG_THRESHOLDS_REQUEST.size, self.number, thresholds
+        )
+        self._request("saMsgQueueCapacityThresholdsSet", MSG_THRESHOLDS_REQUEST.pack(request))
+
+    def thresholds_get(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the thresholds (reached, available) that `thresholds_set` has set."""
+        what = "saMsgQueueCapacityThresholdsGet"
+        answer = self._ask(what, MsgRequest.THRESHOLDS_GET)
+        thresholds = self._handle._unpack(what, MSG_THRESHOLDS_RESPONSE, answer).thresholds
+        return thresholds.reached, thresholds.available
+
+    def close(self) -> None:
+        """Close the queue so that another program can open it (saMsgQueueClose).
+
+        Pending messages are kept.  Closing the queue again has no effect.
+        """
+        if not self.closed:
+            self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
+            self._closed = True
+
+    acancel = threaded(cancel)
+    aretention_time_set = threaded(retention_time_set)
+    athresholds_set = threaded(thresholds_set)
+    athresholds_get = threaded(thresholds_get)
+
+    def _ask(self, what: str, request: MsgRequest) -> bytes:
+        return self._request(
+            what, MSG_QUEUE_REQUEST.pack(MsgQueueRequest(request, MSG_QUEUE_REQUEST.size, self.number))
+        )
+
+    def _request(self, what: str, request: bytes) -> bytes:
+        self._check_open(what)
+        return self._handle._request(what, request)
+
+    def _check_open(self, what: str) -> None:
+        if self._closed:
+            raise BadHandleError(f"{what}: the queue is closed")
+
+    def __repr__(self) -> str:
+        return f"<libais.msg.Queue {self.name!r}{' closed' if self.closed else ''}>"

@@ -1,0 +1,207 @@
+"""Data types of the message queue API: messages, queues and queue groups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from aisexec_ipc.layout import Buffer, ShortBufferError
+from aisexec_ipc.layouts.msg import (
+    DATA_MAX,
+    MSG_NOTIFICATION,
+    PRIORITIES,
+    MsgBrowsed,
+    MsgChange,
+    MsgCreationFlag,
+    MsgListed,
+    MsgMessage,
+    MsgPolicy,
+    MsgReceivedResponse,
+    MsgStatusResponse,
+)
+from aisexec_ipc.layouts.sa import NAME_MAX, name_of
+from libais._common.sa_types import NANOSECONDS, Name, as_bytes, from_time
+from libais._common.threads import threaded
+from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
+
+NORMAL: Final = 2
+"""The default message priority.  Priority 0 is delivered first and 3 last."""
+
+AREA_BYTES: Final = 16_000_000
+"""The default capacity of a new queue, in bytes per priority.  The memory is not allocated in advance."""
+
+
+class EmptyError(TimedOutError):
+    """No message or reply arrived within the timeout."""
+
+    advice = "`aisctl queue list` shows each queue's reader and pending messages"
+
+
+class CancelledError(InterruptError):
+    """The queue was closed, or `Queue.cancel` was called, during a wait for a message."""
+
+    advice = "no message was taken"
+
+
+class InUseError(BusyError):
+    """Another program has the queue open.  A queue has one reader at a time."""
+
+    advice = "`aisctl queue list` shows the current reader"
+
+
+class MessageId(NamedTuple):
+    """The identifier of a message.  It is the same for every recipient and every delivery."""
+
+    node: int
+    serial: int
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A received message (SaMsgMessageT).
+
+    size: the full size of the data; `Handle.browse` may return less in `data`.
+    sent: the time of sending, in seconds since the epoch by the clock of the sender's node.
+    sender, type, version: the values that the sender passed.
+    """
+
+    data: bytes
+    size: int
+    priority: int
+    type: int
+    version: int
+    sender: bytes
+    sent: float
+    id: MessageId
+    wants_reply: bool
+    """True if the sender was waiting for a reply when the message was received."""
+    _answer: Callable[[Buffer, int, int, Name], bool] = field(repr=False, compare=False)
+
+    def reply(self, data: Buffer = b"", *, type: int = 0, version: int = 0, sender: Name = b"") -> bool:
+        """Reply to a message that was sent with `ask` (saMsgMessageReply).
+
+        Returns False if the sender is not waiting for a reply.  Raises TooBigError, or NoSpaceError if the
+        reply does not fit the sender's buffer.
+        """
+        return self.wants_reply and self._answer(data, type, version, sender)
+
+    areply = threaded(reply)
+
+
+class Area(NamedTuple):
+    """The capacity and usage of one priority of a queue (SaMsgQueueUsageT).  Sizes are bytes of data."""
+
+    size: int
+    used: int
+    messages: int
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The status of a queue.
+
+    areas: the capacity and usage of each priority.
+    closed_since: seconds since the epoch, or None while the queue is open.
+    retention_time: seconds for which the queue is kept after it is closed; None means indefinitely.
+    """
+
+    areas: tuple[Area, ...]
+    persistent: bool
+    retention_time: float | None
+    closed_since: float | None
+
+    @property
+    def messages(self) -> int:
+        """The number of pending messages of all priorities."""
+        return sum(area.messages for area in self.areas)
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """A queue and its reader, as listed by `Handle.queues`.
+
+    node, pid: the reader, or 0 if the queue is not open.
+    oldest: the time.time() value at which the oldest pending message was sent, or None if the queue is empty.
+    """
+
+    name: bytes
+    status: Status
+    node: int
+    pid: int
+    oldest: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """A group of queues."""
+
+    name: bytes
+    policy: MsgPolicy
+    queues: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class GroupView:
+    """The members of a tracked queue group, or the changes to them (SaMsgQueueGroupNotificationBufferT)."""
+
+    group: bytes
+    policy: MsgPolicy
+    member_count: int
+    notifications: tuple[tuple[bytes, MsgChange], ...]
+    """Pairs of queue name and change.  A removed queue is listed one last time."""
+
+
+def message_head(
+    what: str, data: Buffer, priority: int, type: int, version: int, sender: bytes
+) -> MsgMessage:
+    """Validate a message and build its header.  Raises TooBigError or InvalidParamError."""
+    size = as_bytes(data, what).nbytes
+    if size > DATA_MAX:
+        raise TooBigError(f"{what}: {size} bytes, limit {DATA_MAX}")
+    if len(sender) > NAME_MAX:
+        raise InvalidParamError(f"{what}: the sender name has {len(sender)} bytes; the limit is {NAME_MAX}")
+    if not 0 <= priority < PRIORITIES:
+        raise InvalidParamError(f"{what}: priority {priority} is not between 0 and {PRIORITIES - 1}")
+    return MsgMessage(type, version, size, len(sender), priority)
+
+
+def to_message(
+    head: MsgReceivedResponse | MsgBrowsed,
+    sender: bytes,
+    data: bytes,
+    answer: Callable[[Buffer, int, int, Name], bool],
+) -> Message:
+    """Build a `Message` from its IPC form.  `answer` is the function that `Message.reply` calls."""
+    return Message(
+        data=data,
+        size=head.message.data_size,
+        priority=head.message.priority,
+        type=head.message.type,
+        version=head.message.version,
+        sender=sender,
+        sent=head.sent / NANOSECONDS,
+        id=MessageId(head.nodeid, head.serial),
+        wants_reply=head.sender_id != 0,
+        _answer=answer,
+    )
+
+
+def to_status(answer: MsgStatusResponse | MsgListed) -> Status:
+    """Convert a queue's status from its IPC form."""
+    usage = answer.usage
+    return Status(
+        areas=tuple(map(Area, usage.area_sizes, usage.used, usage.messages)),
+        persistent=bool(answer.creation_flags & MsgCreationFlag.PERSISTENT),
+        retention_time=from_time(answer.retention_time),
+        closed_since=answer.close_time / NANOSECONDS if answer.close_time else None,
+    )
+
+
+def to_notifications(message: Buffer, offset: int, count: int) -> tuple[tuple[bytes, MsgChange], ...]:
+    """Decode `count` group notifications at `offset`.  Raises ValueError if the message is malformed."""
+    size = MSG_NOTIFICATION.size
+    if offset + count * size > len(message):
+        raise ShortBufferError(f"{count} notifications announced, in {len(message)} bytes")
+    items = [MSG_NOTIFICATION.unpack(message, offset + index * size) for index in range(count)]
+    return tuple((name_of(item.queue), MsgChange(item.change)) for item in items)

@@ -1,0 +1,440 @@
+"""Work queues: `WorkQueue` and `Job`.  See aisexec_ipc.layouts.msg_work for the protocol."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import itertools
+import math
+import time
+from collections.abc import AsyncIterator, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Final, TypeVar
+
+from aisexec_ipc.connection import Connection
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import DATA_MAX
+from aisexec_ipc.layouts.msg_work import (
+    BATCH_BYTES_MAX,
+    PREFETCH_MAX,
+    PUT_JOBS_MAX,
+    WORK_CALL_REQUEST,
+    WORK_NOTICE,
+    WORK_OPEN_REQUEST,
+    WorkNotice,
+    WorkOpenRequest,
+    WorkOutcome,
+    WorkRequest,
+    pack_batch,
+    pack_tags,
+    unpack_jobs,
+    unpack_tags,
+)
+from libais._common.closing import Closing
+from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
+from libais.errors import (
+    BadHandleError,
+    BadOperationError,
+    CsException,
+    InvalidParamError,
+    NoQuorumError,
+    TimedOutError,
+    TooBigError,
+    from_code,
+    from_os_error,
+)
+from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
+from libais.msg._channel import Channel, Steps, Wait
+from libais.msg._types import CancelledError, EmptyError, MessageId
+
+T = TypeVar("T")
+
+ROUND_TRIP: Final = 1.0
+"""Seconds that a call waits for the answer to a request that it has sent, even after a shorter timeout."""
+
+CLOSE_TIMEOUT: Final = 5.0
+"""Seconds for which `close` waits until the prefetched jobs are back in their queue."""
+
+_ADVICE: Final[dict[int, str]] = {
+    CsError.EXIST: "an ordinary queue has this name or that of the dead-letter queue; use another name",
+    CsError.NOT_EXIST: "the queue has been removed; declare it again with work_queue()",
+    CsError.NOT_SUPPORTED: "work queues need aisexec 1.4 on all nodes, and durable ones a quorum provider",
+    CsError.TOO_BIG: "it exceeds the queue's size, or a limit in section msg of corosync.conf",
+    CsError.QUEUE_FULL: "the workers do not keep up; add workers, or use a longer timeout",
+    CsError.NO_RESOURCES: "the limit `queues` or `bytes` in section msg of corosync.conf is reached",
+}
+
+
+class JobLostError(BadOperationError):
+    """The worker no longer holds a job that it tried to acknowledge or reject."""
+
+    advice = (
+        "its ack_timeout has passed, this node was cut off, or the job was already settled or purged;"
+        " another worker may get it"
+    )
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Job:
+    """A job that a worker holds.  It stays in its queue until `ack` is called."""
+
+    data: bytes
+    deliveries: int
+    """1 for the first delivery, and one more for each earlier delivery that failed."""
+    id: MessageId
+    """Identifies the job in all its deliveries."""
+    _queue: WorkQueue = field(repr=False)
+    _tag: int = field(repr=False)
+
+    def ack(self, *, timeout: float | None = None) -> None:
+        """Remove the job, because it is done.  Raises JobLostError if this worker no longer holds it."""
+        self._queue.ack_many([self], timeout=timeout)
+
+    def nack(self, *, timeout: float | None = None) -> None:
+        """Move the job to the end of its queue, or after `max_deliveries` to the dead-letter queue."""
+        self._queue._run(self._queue._settle([self], WorkOutcome.REJECTED, timeout))
+
+    async def aack(self, *, timeout: float | None = None) -> None:
+        """The asyncio form of `ack`."""
+        await self._queue.aack_many([self], timeout=timeout)
+
+    async def anack(self, *, timeout: float | None = None) -> None:
+        """The asyncio form of `nack`."""
+        await self._queue._arun(self._queue._settle([self], WorkOutcome.REJECTED, timeout))
+
+
+def open_request(
+    name: Name,
+    *,
+    durable: bool,
+    size: int | None,
+    ack_timeout: float | None,
+    max_deliveries: int | None,
+    dead_letter: Name | None,
+    prefetch: int,
+) -> WorkOpenRequest:
+    """Validate the arguments of `Handle.work_queue` and build its request.  Raises InvalidParamError."""
+    what = f"work queue {decode(encode(name))!r}"
+    if max_deliveries is not None and dead_letter is None:
+        dead_letter = encode(name) + b".dead"
+    ack_timeout = None if ack_timeout == math.inf else ack_timeout
+    other = None if dead_letter is None else encode(dead_letter)
+    rules = {
+        "the name must not be empty": bool(name),
+        "size must be positive": size is None or 0 < size < 2**64,
+        "ack_timeout must be positive": ack_timeout is None or ack_timeout >= 1e-9,
+        "max_deliveries must be at least 1": max_deliveries is None or 0 < max_deliveries < 2**31,
+        "dead_letter needs max_deliveries": dead_letter is None or max_deliveries is not None,
+        "dead_letter must name another queue": other not in (b"", encode(name)),
+        f"prefetch must be between 1 and {PREFETCH_MAX}": 0 < prefetch <= PREFETCH_MAX,
+    }
+    for rule, holds in rules.items():
+        if not holds:
+            raise InvalidParamError(what, advice=rule)
+    numbers = size or 0, to_time(ack_timeout), max_deliveries or 0, prefetch, durable
+    names = packed_name(what, name), packed_name(what, dead_letter or b"")
+    return WorkOpenRequest(WorkRequest.OPEN, WORK_OPEN_REQUEST.size, 0, *numbers, *names)
+
+
+class WorkQueue(Closing):
+    """A queue of jobs for any number of senders and workers, returned by `Handle.work_queue`.
+
+    Threads and tasks may share it; they then share its `prefetch`.  Except in `get`, a timeout of None means
+    the handle's `retry_for`.  A call that times out raises NoQuorumError if the node has no quorum.
+    """
+
+    def __init__(self, connection: Connection, name: bytes, default_timeout: float) -> None:
+        self.name = name
+        self._what = f"work queue {decode(name)!r}"
+        self._default_timeout = default_timeout
+        self._connection = connection
+        self._channel = Channel(connection, self._on_notice)
+        self._calls = itertools.count(1)
+        self._results: dict[int, tuple[int, int] | None] = {}
+        """The error and number that answer each call in flight, or None until they arrive."""
+        self._ready: dict[int, Job] = {}
+        """The prefetched jobs by tag, oldest first."""
+        self._getters = 0
+        self._has_asked = False
+        self._has_quorum = True
+
+    # --- senders -------------------------------------------------------------------------------
+
+    def put(self, data: Buffer, *, timeout: float | None = None) -> None:
+        """Append a job.  When the call returns, the job will be delivered at least once.
+
+        Raises QueueFullError if the queue stays full until the timeout.  After NoQuorumError or TimedOutError
+        the job may have been queued.
+        """
+        self._run(self._put(self._batch([data]), timeout))
+
+    def put_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        """Append jobs in order, many with each request.  The timeout applies to each request.
+
+        If the call fails, the first jobs may have been queued.
+        """
+        for batch in self._batches(items):
+            self._run(self._put(batch, timeout))
+
+    async def aput(self, data: Buffer, *, timeout: float | None = None) -> None:
+        """The asyncio form of `put`."""
+        await self._arun(self._put(self._batch([data]), timeout))
+
+    async def aput_many(self, items: Iterable[Buffer], *, timeout: float | None = None) -> None:
+        """The asyncio form of `put_many`."""
+        for batch in self._batches(items):
+            await self._arun(self._put(batch, timeout))
+
+    def _batch(self, items: Iterable[Buffer]) -> list[bytes]:
+        jobs = [item if type(item) is bytes else bytes(as_bytes(item, self._what)) for item in items]
+        if (size := max(map(len, jobs), default=0)) > DATA_MAX:
+            raise TooBigError(f"{self._what}: a job has {size} bytes, limit {DATA_MAX}")
+        return jobs
+
+    def _batches(self, items: Iterable[Buffer]) -> Iterator[list[bytes]]:
+        rest = iter(items)
+        while jobs := self._batch(itertools.islice(rest, PUT_JOBS_MAX)):
+            first = size = 0
+            for index, job in enumerate(jobs):
+                if size and size + len(job) > BATCH_BYTES_MAX:
+                    yield jobs[first:index]
+                    first, size = index, 0
+                size += len(job)
+            yield jobs[first:]
+
+    def _put(self, jobs: list[bytes], timeout: float | None) -> Steps[None]:
+        deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+        done, most = 0, len(jobs)
+        while done < len(jobs):
+            some = jobs[done : done + most]
+            error, _ = yield from self._call(WorkRequest.PUT, len(some), pack_batch(some), deadline)
+            if error == CsError.OK:
+                done, pause = done + len(some), RETRY_PAUSE_MIN
+            elif error == CsError.QUEUE_FULL and len(some) > 1:
+                most = len(some) // 2  # the batch may be larger than the whole queue
+            elif error in (CsError.QUEUE_FULL, CsError.TRY_AGAIN) and time.monotonic() < deadline:
+                pause = yield from _sleep(pause, deadline)
+            else:
+                raise self._error("put", error)
+
+    # --- workers -------------------------------------------------------------------------------
+
+    def get(self, timeout: float | None = None) -> Job:
+        """Return the next job.  While `prefetch` jobs are unacknowledged, no further one arrives.
+
+        timeout: seconds to wait for a job; None waits indefinitely, and 0 takes only a job that is queued.
+        Raises EmptyError or NoQuorumError on timeout, and CancelledError if the queue is closed meanwhile.
+        """
+        return self._run(self._get(timeout))
+
+    async def aget(self, timeout: float | None = None) -> Job:
+        """The asyncio form of `get`.  Cancelling it loses no job."""
+        return await self._arun(self._get(timeout))
+
+    def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
+        """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
+        self._run(self._settle(list(jobs), WorkOutcome.DONE, timeout))
+
+    async def aack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
+        """The asyncio form of `ack_many`."""
+        await self._arun(self._settle(list(jobs), WorkOutcome.DONE, timeout))
+
+    @property
+    def prefetched(self) -> int:
+        """The number of jobs that have arrived, and that `get` returns without waiting."""
+        return len(self._ready)
+
+    def __iter__(self) -> Iterator[Job]:
+        with contextlib.suppress(CancelledError):
+            while not self.closed:
+                yield self.get()
+
+    async def __aiter__(self) -> AsyncIterator[Job]:
+        with contextlib.suppress(CancelledError):
+            while not self.closed:
+                yield await self.aget()
+
+    def _get(self, timeout: float | None) -> Steps[Job]:
+        if not self._ready:
+            yield from self._await_job(math.inf if timeout is None else time.monotonic() + timeout)
+        if self._ready:
+            return self._ready.pop(next(iter(self._ready)))
+        if not self._has_quorum:
+            raise self._error("get", CsError.TIMEOUT)
+        advice = "the queue is empty, or this worker already holds `prefetch` unacknowledged jobs"
+        raise EmptyError(f"{self._what}: no job within {timeout} s", advice=advice)
+
+    def _await_job(self, deadline: float) -> Steps[None]:
+        self._getters += 1
+        try:
+            while not self._ready:
+                if not self._has_asked:
+                    self._has_asked = self._send(WorkRequest.WANT)
+                if self._has_asked:
+                    yield Wait(lambda: self._ready or not self._has_asked, deadline)
+                else:
+                    yield from _sleep(RETRY_PAUSE_MAX, deadline)
+                if time.monotonic() >= deadline:
+                    break
+            if not self._ready and self._has_asked:
+                # The result shows that the cluster has seen the request, even if the timeout was 0.
+                self._has_asked = False
+                yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
+        finally:
+            self._getters -= 1
+            if self._has_asked and not self._getters:
+                with contextlib.suppress(OSError):
+                    self._has_asked = not self._send(WorkRequest.CANCEL)
+
+    def _settle(self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None) -> Steps[None]:
+        if any(job._queue is not self for job in jobs):
+            raise InvalidParamError(self._what, advice="acknowledge a job on the WorkQueue that returned it")
+        deadline, lost = self._deadline(timeout), 0
+        call = "ack" if outcome is WorkOutcome.DONE else "nack"
+        for at in range(0, len(jobs), PREFETCH_MAX):
+            tags = pack_tags([job._tag for job in jobs[at : at + PREFETCH_MAX]])
+            error, missed = yield from self._call(WorkRequest.SETTLE, outcome, tags, deadline)
+            if error != CsError.OK:
+                raise self._error(call, error)
+            lost += missed
+        if lost:
+            raise JobLostError(f"{self._what}: {call}: {lost} of {len(jobs)} jobs are no longer held")
+
+    # --- life cycle ----------------------------------------------------------------------------
+
+    def _open(self, request: WorkOpenRequest, timeout: float | None) -> Steps[None]:
+        deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
+        while True:
+            call = next(self._calls)
+            try:
+                response = self._connection.call(WORK_OPEN_REQUEST.pack(request._replace(call=call)))
+                error = RESPONSE_HEADER.unpack(response).error
+            except OSError as failure:
+                if failure.errno != errno.EAGAIN:
+                    raise
+                error = CsError.TRY_AGAIN
+            if error == CsError.INVALID_PARAM:
+                error = CsError.NOT_SUPPORTED  # the arguments are valid, so the daemon lacks this request
+            elif error == CsError.OK:
+                error, _ = yield from self._result(call, deadline)
+            if error == CsError.OK:
+                return
+            if error != CsError.TRY_AGAIN or time.monotonic() >= deadline:
+                raise self._error("declare", error)
+            pause = yield from _sleep(pause, deadline)
+
+    @property
+    def closed(self) -> bool:
+        """True if the queue or its handle has been closed."""
+        return self._connection.closed
+
+    def close(self) -> None:
+        """Return the unacknowledged jobs to the queue, and disconnect.  It is safe to repeat."""
+        try:
+            with contextlib.suppress(CsException):
+                self._run(self._return_prefetched())
+        finally:
+            self._connection.close()
+
+    async def aclose(self) -> None:
+        """The asyncio form of `close`."""
+        try:
+            with contextlib.suppress(CsException):
+                await self._arun(self._return_prefetched())
+        finally:
+            self._connection.close()
+
+    def _return_prefetched(self) -> Steps[None]:
+        """Return the jobs that the program has not seen, so that their deliveries are not counted."""
+        jobs, self._ready = list(self._ready.values()), {}
+        yield from self._settle(jobs, WorkOutcome.UNSEEN, CLOSE_TIMEOUT if self._has_quorum else 0.0)
+
+    def __repr__(self) -> str:
+        return f"<libais.msg.WorkQueue {self.name!r}{' closed' if self.closed else ''}>"
+
+    # --- requests and notices ------------------------------------------------------------------
+
+    def _run(self, steps: Steps[T]) -> T:
+        self._check_open()
+        try:
+            return self._channel.run(steps)
+        except OSError as error:
+            raise self._failure(error) from None
+
+    async def _arun(self, steps: Steps[T]) -> T:
+        self._check_open()
+        try:
+            return await self._channel.arun(steps)
+        except OSError as error:
+            raise self._failure(error) from None
+
+    def _check_open(self) -> None:
+        if self.closed:
+            raise BadHandleError(f"{self._what} is closed", advice="open it again with work_queue()")
+
+    def _failure(self, error: OSError) -> CsException:
+        if self._connection.closed_here:
+            return CancelledError(f"{self._what} was closed during the call", advice="")
+        return from_os_error(error, self._what)
+
+    def _deadline(self, timeout: float | None) -> float:
+        return time.monotonic() + (self._default_timeout if timeout is None else timeout)
+
+    def _error(self, call: str, code: int) -> CsException:
+        what = f"{self._what}: {call}"
+        if code not in (CsError.TIMEOUT, CsError.TRY_AGAIN):
+            return type(from_code(code, what))(what, code=code, advice=_ADVICE.get(code))
+        if not self._has_quorum:
+            return NoQuorumError(what)
+        return TimedOutError(what, advice="`aisctl status` shows what the cluster is waiting for")
+
+    def _send(self, request: WorkRequest, call: int = 0, number: int = 0, body: bytes = b"") -> bool:
+        """Send a request.  Return False if the daemon takes none at the moment."""
+        head = WORK_CALL_REQUEST.struct.pack(request, WORK_CALL_REQUEST.size + len(body), call, number)
+        try:
+            self._connection.send((head, body), wait=False)
+        except OSError as error:
+            if error.errno != errno.EAGAIN:
+                raise
+            return False
+        return True
+
+    def _call(
+        self, request: WorkRequest, number: int, body: bytes, deadline: float
+    ) -> Steps[tuple[int, int]]:
+        call, pause = next(self._calls), RETRY_PAUSE_MIN
+        while not self._send(request, call, number, body):
+            if time.monotonic() >= deadline:
+                return CsError.TIMEOUT, 0
+            pause = yield from _sleep(pause, deadline)
+        return (yield from self._result(call, deadline))
+
+    def _result(self, call: int, deadline: float) -> Steps[tuple[int, int]]:
+        self._results[call] = None
+        try:
+            yield Wait(lambda: self._results[call], max(deadline, time.monotonic() + ROUND_TRIP))
+            return self._results[call] or (CsError.TIMEOUT, 0)
+        finally:
+            del self._results[call]
+
+    def _on_notice(self, notice: bytes) -> None:
+        kind, _, error, call, number = WORK_NOTICE.struct.unpack_from(notice)
+        if kind == WorkNotice.JOBS:
+            self._has_asked = False
+            for tag, serial, nodeid, deliveries, data in unpack_jobs(notice):
+                self._ready[tag] = Job(data, deliveries, MessageId(nodeid, serial), self, tag)
+        elif kind == WorkNotice.LOST:
+            for tag in unpack_tags(notice[WORK_NOTICE.size :]):
+                self._ready.pop(tag, None)
+        elif kind == WorkNotice.QUORUM:
+            self._has_quorum = bool(number)
+        elif call in self._results:
+            self._results[call] = error, number
+
+
+def _sleep(pause: float, deadline: float) -> Steps[float]:
+    """Wait for `pause` seconds or until the deadline, and return the length of the next pause."""
+    yield Wait(lambda: False, min(time.monotonic() + pause, deadline))
+    return min(2 * pause, RETRY_PAUSE_MAX)
