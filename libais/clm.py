@@ -16,6 +16,7 @@ For threads, greenlets, asyncio and fork, see `libais.cpg`.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_request
@@ -31,17 +32,20 @@ from aisexec_ipc.layouts.clm import (
     CLM_TRACK_STOP_RESPONSE,
     LOCAL_NODE_ID,
     SERVICE_NAME,
+    ClmChange,
     ClmEvent,
+    ClmNode,
     ClmNodeGetAsyncRequest,
     ClmNodeGetRequest,
+    ClmNotification,
     ClmRequest,
     ClmTrackRequest,
     unpack_notifications,
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
-from libais._clm_types import Change, Node, NodeFound, Notification, View, to_node, to_view
 from libais._common.handle import ServiceHandle
 from libais._common.threads import threaded
 from libais._common.types import Dispatch
@@ -59,6 +63,91 @@ __all__ = [
     "Track",
     "View",
 ]
+
+Change = ClmChange
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """A node of the cluster (SaClmClusterNodeT).
+
+    boot_timestamp: when the machine booted, in seconds since the epoch; unknown for a corosync node.
+    initial_view_number: the number of the view in which the node became a member.
+    Both are 0 if the node is not a member.
+    """
+
+    nodeid: int
+    name: str
+    address: str
+    member: bool
+    boot_timestamp: float
+    initial_view_number: int
+
+
+@dataclass(frozen=True, slots=True)
+class Notification:
+    """A node and the change in its membership (SaClmClusterNotificationT)."""
+
+    node: Node
+    change: ClmChange
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """The cluster membership, or the changes to it (SaClmClusterNotificationBufferT).
+
+    number: the view number, which only increases and is the same on all members.
+    member_count: the number of members in the view, including those that are not listed.
+    """
+
+    number: int
+    member_count: int
+    notifications: tuple[Notification, ...]
+
+    @property
+    def members(self) -> tuple[Node, ...]:
+        """The listed nodes that are members.  The list is complete unless only changes are tracked."""
+        return tuple(item.node for item in self.notifications if item.node.member)
+
+    @property
+    def joined(self) -> tuple[Node, ...]:
+        """The nodes that joined in this view."""
+        return self._changed(ClmChange.JOINED)
+
+    @property
+    def left(self) -> tuple[Node, ...]:
+        """The nodes that left in this view.  A node that has already rejoined is also in `joined`."""
+        return self._changed(ClmChange.LEFT)
+
+    def _changed(self, change: ClmChange) -> tuple[Node, ...]:
+        return tuple(item.node for item in self.notifications if item.change == change)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFound:
+    """The result of `cluster_node_get_async`.  `node` is None if there is no such node."""
+
+    invocation: int
+    node: Node | None
+
+
+def _to_node(node: ClmNode) -> Node:
+    """Convert a node from its IPC form.  Raises ValueError if the length of its name is invalid."""
+    return Node(
+        nodeid=node.nodeid,
+        name=name_of(node.name).decode(errors="surrogateescape"),
+        address=node.address[: node.address_length].decode(errors="surrogateescape"),
+        member=bool(node.member),
+        boot_timestamp=node.boot_timestamp / 1e9,
+        initial_view_number=node.initial_view_number,
+    )
+
+
+def _to_view(number: int, member_count: int, notifications: tuple[ClmNotification, ...]) -> View:
+    """Convert notifications from their IPC form to a `View`.  Raises ValueError if a field is invalid."""
+    items = tuple(Notification(_to_node(item.node), ClmChange(item.change)) for item in notifications)
+    return View(number, member_count, items)
+
 
 Event = View | NodeFound
 TrackCallback = Callable[["Handle", View], object]
@@ -109,7 +198,7 @@ class Handle(ServiceHandle[Event]):
         head = self._unpack(what, CLM_TRACK_RESPONSE, answer)
         try:
             listed = unpack_notifications(answer, CLM_TRACK_RESPONSE.size, head.notification_count)
-            return to_view(head.view_number, head.member_count, listed)
+            return _to_view(head.view_number, head.member_count, listed)
         except ValueError as error:
             raise LibraryError(f"{what}: {error}") from None
 
@@ -131,7 +220,7 @@ class Handle(ServiceHandle[Event]):
         request = ClmNodeGetRequest(ClmRequest.NODE_GET, CLM_NODE_GET_REQUEST.size, nodeid)
         answer = self._request(what, CLM_NODE_GET_REQUEST.pack(request))
         try:
-            return to_node(self._unpack(what, CLM_NODE_GET_RESPONSE, answer).node)
+            return _to_node(self._unpack(what, CLM_NODE_GET_RESPONSE, answer).node)
         except ValueError as error:
             raise LibraryError(f"{what}: {error}") from None
 
@@ -154,10 +243,10 @@ class Handle(ServiceHandle[Event]):
             if head.number <= self._stopped_at:
                 return None
             listed = unpack_notifications(message, CLM_TRACK_EVENT.size, head.notification_count)
-            return to_view(head.view_number, head.member_count, listed)
+            return _to_view(head.view_number, head.member_count, listed)
         if identifier == ClmEvent.NODE_GET:
             found = CLM_NODE_GET_EVENT.unpack(message)
-            return NodeFound(found.invocation, to_node(found.node) if found.error == CsError.OK else None)
+            return NodeFound(found.invocation, _to_node(found.node) if found.error == CsError.OK else None)
         raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
