@@ -15,6 +15,7 @@ For threads, greenlets, asyncio and fork, see `libais.cpg`.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -63,6 +64,8 @@ __all__ = [
     "Track",
     "View",
 ]
+
+sys.modules["libais._clm_types"] = sys.modules[__name__]  # pickles written by release 1.4.0 name it
 
 Change = ClmChange
 

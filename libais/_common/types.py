@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from enum import IntEnum
 
 from aisexec_ipc.structure import NamedTuple
@@ -21,3 +22,8 @@ class RingId(NamedTuple):
 
     nodeid: int
     seq: int
+
+
+# Several services export these types, so pickles name one of them.  See `publish`.
+Dispatch.__module__ = RingId.__module__ = "libais.cpg"
+sys.modules["libais._types"] = sys.modules[__name__]

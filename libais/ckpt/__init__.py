@@ -36,6 +36,7 @@ from aisexec_ipc.layouts.ckpt import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
+from libais._common import publish
 from libais._common.call_thread import awaitable
 from libais._common.sa_types import Name, packed_name
 from libais._common.types import Dispatch
@@ -61,6 +62,7 @@ __all__ = [
     "Status",
     "Synchronized",
 ]
+publish(__name__)
 
 CreationFlag = CkptCreationFlag
 OpenFlag = CkptOpenFlag

@@ -27,7 +27,7 @@ FilterType = EvtFilterType
 class Filter:
     """A condition on the event's pattern at the same position as this filter (SaEvtEventFilterT)."""
 
-    type: EvtFilterType
+    type: FilterType
     pattern: bytes = b""
 
 

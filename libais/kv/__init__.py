@@ -28,6 +28,7 @@ from aisexec_ipc.kv import (
     prefix_end,
 )
 from aisexec_ipc.waiting import Waiter
+from libais._common import publish
 from libais._common.closing import Closing
 from libais._common.timeouts import end_of
 from libais.errors import LibraryError
@@ -56,6 +57,7 @@ __all__ = [
     "Txn",
     "prefix_end",
 ]
+publish(__name__)
 
 
 class Handle(Operations, Closing):
