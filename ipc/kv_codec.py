@@ -86,11 +86,6 @@ class Reader:
     def __init__(self, data: bytes, at: int = 0) -> None:
         self._data, self.at, self._items = data, at, 0
 
-    @property
-    def is_at_end(self) -> bool:
-        """True if everything has been read."""
-        return self.at >= len(self._data)
-
     def fields(self, layout: struct.Struct) -> tuple[Any, ...]:
         """Read fields of a fixed size."""
         values = layout.unpack_from(self._data, self.at)

@@ -211,12 +211,6 @@ class RehearsedCluster(Network):
         self._split_links[link] = {nodeid: int(nodeid in nodes) for nodeid in self.nodes}
         self._split_since[link] = self.now
 
-    def restore_links(self) -> None:
-        """Restore all links and switches."""
-        self._dead_links.clear()
-        self._split_links.clear()
-        self.changed()
-
     def _transmit(self, source: int, target: int, frame: bytes) -> None:
         if not (self._dead_links or self._split_links) or self._passes(source, target):
             super()._transmit(source, target, frame)
