@@ -1,8 +1,8 @@
-"""Print aligned tables on a terminal."""
+"""Format the tables of all commands."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 
 from libais._common.sa_types import decode
 
@@ -13,8 +13,23 @@ def shown(name: bytes) -> str:
     return text if text.isprintable() else repr(text)[1:-1]
 
 
+def aligned(
+    head: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    *,
+    right: Container[str] = (),
+    width: Callable[[str], int] = len,
+) -> list[str]:
+    """Return the lines of a table. `right` names the right-aligned columns, and `width` measures a cell."""
+    columns = []
+    for column in zip(head, *rows, strict=True):
+        room = max(map(width, column))
+        pad = str.rjust if column[0] in right else str.ljust
+        columns.append([pad(cell, room + len(cell) - width(cell)) for cell in column])
+    return ["  ".join(row).rstrip() for row in zip(*columns, strict=True)]
+
+
 def print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print a table with aligned columns, or nothing if there are no rows."""
-    widths = [max(map(len, column)) for column in zip(head, *rows, strict=True)]
-    for row in (head, *rows) if rows else ():
-        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    if rows:
+        print(*aligned(head, rows), sep="\n")

@@ -26,6 +26,8 @@ from typing import Any, Final, TypeVar
 
 import click
 
+from ..tables import aligned
+
 OK: Final = 0
 FAILED: Final = 1
 USAGE: Final = 64
@@ -101,12 +103,8 @@ def cell(text: str) -> str:
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Format a table with aligned columns, or return "" if there are no rows."""
-    lines = [[cell(text) for text in row] for row in (head, *rows)] if rows else []
-    widths = [max(map(width, column)) for column in zip(*lines, strict=True)]
-    return "\n".join(
-        "  ".join(text + " " * (room - width(text)) for text, room in zip(line, widths, strict=True)).rstrip()
-        for line in lines
-    )
+    escaped = [[cell(text) for text in row] for row in (head, *rows)]
+    return "\n".join(aligned(escaped[0], escaped[1:], width=width)) if rows else ""
 
 
 def width(text: str) -> int:

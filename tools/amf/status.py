@@ -16,6 +16,7 @@ from libais.errors import CsException, NotExistError
 
 from ..health import ClusterHealth, Health, NodeState
 from ..health import abbreviate as abbreviate
+from ..tables import aligned
 
 FINE, DEGRADED, DOWN = 0, 1, 2
 """Exit statuses of `aisexec-amf status`."""
@@ -152,12 +153,7 @@ def as_text(
         present = [node.is_member for node in model.nodes]
         notes, advice = list(_node_notes(model)), list(_advice(model))
     head = f"{cluster}: {'quorate' if quorate else 'no quorum'}, {sum(present)} of {len(present)} nodes"
-    table = [HEAD, *service_rows(rows, now, model)]
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    lines = [
-        "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip()
-        for line in table
-    ]
+    lines = aligned(HEAD, service_rows(rows, now, model))
     return "\n".join([f"{head:<54}  {summary}", *warned, *notes, *lines, *advice])
 
 

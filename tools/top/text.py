@@ -12,7 +12,7 @@ from libais.votequorum import InfoFlag
 from ..amf.status import ago
 from ..amf.status import service_rows as amf_rows
 from ..health import ClusterHealth, DurableHealth, Health, NodeHealth, ServiceHealth, abbreviate
-from ..tables import shown
+from ..tables import aligned, shown
 from .state import Link, Node, Reading
 from .timeline import Event, Rates, Timeline, collapse_repeats
 
@@ -320,14 +320,7 @@ def _fact_line(fact: Fact) -> str:
 
 
 def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
-    widths = [max(len(cell) for cell in column) for column in zip(columns, *rows, strict=True)]
-    return [
-        "  ".join(
-            cell.rjust(width) if column in NUMERIC else cell.ljust(width)
-            for column, cell, width in zip(columns, row, widths, strict=True)
-        )
-        for row in (columns, *rows)
-    ]
+    return aligned(columns, rows, right=NUMERIC)
 
 
 def as_json(timeline: Timeline) -> dict[str, object]:
