@@ -40,7 +40,7 @@ def read_health(amf: amf_admin.Handle | None = None, *, services: bool = True) -
     except InvalidParamError:
         raise DaemonTooOld(
             f"the running daemon is older than this command ({VERSION}) and cannot report its health. Run"
-            " `systemctl restart corosync` to start the new version; until then, use `aisexec-amf status`"
+            " `systemctl restart corosync` to start the new version"
         ) from None
     except AccessError:
         raise HealthUnavailable(

@@ -18,7 +18,7 @@ from typing import NoReturn
 from aisexec.version import VERSION
 from libais import amf_admin
 from libais.amf_admin import Entity, Operation, RefusedError, Row
-from libais.errors import AccessError, CsException, InvalidParamError, NotExistError, TryAgainError
+from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
 
 from ..health import ClusterHealth, takeover_delay
 from ..running import advice
@@ -34,12 +34,10 @@ from .admin_commands import (
     wait_for,
 )
 from .history import HISTORY_HEAD, history_table
-from .status import ago, as_json, as_text, exit_status, health, name_of_cluster, read_warnings, role_of
+from .status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
 
 OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY = 0, 1, 64, 69, 75
 """Exit statuses. The last three come from sysexits.h."""
-
-OLD_DAEMON = "The running daemon is older than this command, so this status may miss faults. Restart it."
 
 REFRESH = 1.0
 """Refresh interval of `status --watch`, in seconds."""
@@ -168,38 +166,20 @@ def status(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
         rows = amf.entities()
         shown = of_entity(rows, parsed.entity) if parsed.entity else rows
         model = _read_model(amf, shown)
-        if model is None:
-            state, warnings = health(with_assignments(rows, shown)), [*read_warnings(), OLD_DAEMON]
-        else:
-            state, warnings = exit_status(model), list(model.warnings)
-        if parsed.json:
-            text = as_json(cluster, shown, state, warnings, model)
-        else:
-            text = as_text(cluster, shown, time.time(), state, warnings, model)
+        text = as_json(cluster, shown, model) if parsed.json else as_text(cluster, shown, time.time(), model)
         if not parsed.watch:
             print(text)
-            return state
+            return exit_status(model)
         # Clear the screen first.
         print(f"\x1b[H\x1b[J{text}" if sys.stdout.isatty() else text, flush=True)
         time.sleep(REFRESH)
 
 
-def _read_model(amf: amf_admin.Handle, shown: Sequence[Row]) -> ClusterHealth | None:
-    """Return the cluster's health with only the services in `shown`, or None if the daemon is too old."""
-    try:
-        model = amf.health()
-    except (InvalidParamError, AccessError):  # release 1.3.4 grants no right to a request that it lacks
-        return None
+def _read_model(amf: amf_admin.Handle, shown: Sequence[Row]) -> ClusterHealth:
+    """Return the cluster's health with only the services in `shown`."""
+    model = amf.health()
     names = {row.label for row in shown if row.entity is Entity.INSTANCE}
     return replace(model, services=tuple(one for one in model.services if one.name in names))
-
-
-def with_assignments(rows: Sequence[Row], shown: Sequence[Row]) -> list[Row]:
-    """Return the shown rows plus all assignments of their services, which may be active on other nodes."""
-    services = {row.name for row in shown if row.entity is Entity.INSTANCE}
-    listed = set(shown)
-    listed.update(row for row in rows if row.entity is Entity.ASSIGNMENT and row.name in services)
-    return [row for row in rows if row in listed]
 
 
 def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:

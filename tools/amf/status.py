@@ -1,27 +1,23 @@
 """Format the state of all services as a table or as JSON.
 
-The verdicts come from the daemon's health model. A daemon of release 1.3.4 has none, so `health` and its
-helpers estimate them from the rows, which show only where services run.
+The verdicts come from the daemon's health model. The rows show only where services run.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 
 from libais import cmap
 from libais.amf_admin import Admin, Entity, HaState, Operational, Presence, Row
-from libais.errors import CsException, NotExistError
+from libais.errors import CsException
 
-from ..health import ClusterHealth, Health, NodeState
-from ..health import abbreviate as abbreviate
+from ..health import ClusterHealth, Health, NodeState, abbreviate
 from ..tables import aligned
 
 FINE, DEGRADED, DOWN = 0, 1, 2
 """Exit statuses of `aisexec-amf status`."""
 
-WORDS = ("healthy", "degraded", "a service is not running")
 VERBS: Mapping[int, str] = {Presence.INSTANTIATING: "starting", Presence.TERMINATING: "stopping"}
 
 HEAD = ("SERVICE", "NODE", "ROLE", "SINCE", "NOTE")
@@ -30,8 +26,6 @@ UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
 ABSENT_NOTE = "not there"
 """The note that the daemon puts on a node that is lost or has not joined yet."""
-
-WARNING_KEYS = ("runtime.aisexec.amf_conf_warning", "runtime.aisexec.fence_policy_warning")
 
 FAILED_PRESENCE = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
@@ -45,77 +39,13 @@ def name_of_cluster() -> str:
         return "cluster"
 
 
-def read_warnings() -> list[str]:
-    """Return the daemon's current warnings about configuration that differs between nodes."""
-    warnings = []
-    with suppress(CsException), cmap.Handle() as keys:
-        for key in WARNING_KEYS:
-            with suppress(NotExistError):
-                warnings.append(str(keys.get(key).plain))
-    return warnings
-
-
 def exit_status(model: ClusterHealth) -> int:
     """Return FINE, DEGRADED or DOWN. An unknown service is DOWN: it is not active on any reachable node."""
     return min(model.exit_status, DOWN) if model.services else FINE
 
 
-def health(rows: Sequence[Row]) -> int:
-    """Return FINE, DEGRADED or DOWN for the cluster. Services that an operator has locked count as FINE."""
-    lost = _lost(rows)
-    active = {
-        row.name for row in rows if row.role == HaState.ACTIVE and row.confirmed and row.nodeid not in lost
-    }
-    services = [row for row in rows if row.entity is Entity.INSTANCE]
-    if any(row.entity is Entity.CLUSTER and row.admin > Admin.UNLOCKED for row in rows):
-        return FINE
-    if any(row.name not in active and row.admin == Admin.UNLOCKED for row in services):
-        return DOWN
-    disabled = any(row.operational == Operational.DISABLED for row in rows)
-    unconfirmed = any(row.entity is Entity.ASSIGNMENT and not row.confirmed for row in rows)
-    return DEGRADED if disabled or unconfirmed or any(map(_has_failed, rows)) else FINE
-
-
-def services_in_state(rows: Sequence[Row], state: int) -> list[str]:
-    """Return the short names of the services whose health is `state`."""
-    states = states_of(rows)
-    return [row.label for row in rows if row.entity is Entity.INSTANCE and states[row.name] == state]
-
-
-def health_summary(rows: Sequence[Row], state: int) -> str:
-    """Return a one-line health summary that names the affected services."""
-    names = services_in_state(rows, state)
-    if state == FINE or not names:
-        return WORDS[state]
-    if state == DEGRADED:
-        return f"{abbreviate(names)}: degraded"
-    if not _lacks_quorum(rows):
-        return f"{abbreviate(names)}: not running"
-    lost = _lost(rows)
-    absent = [row.label for row in rows if row.entity is Entity.NODE and row.nodeid in lost]
-    return (
-        f"{abbreviate(names)}: stopped on this node; state on {abbreviate(absent) or 'other nodes'} unknown"
-    )
-
-
 def _lacks_quorum(rows: Sequence[Row]) -> bool:
     return any(row.entity is Entity.CLUSTER and row.operational != Operational.ENABLED for row in rows)
-
-
-def states_of(rows: Sequence[Row]) -> dict[str, int]:
-    """Return FINE, DEGRADED or DOWN for each service, keyed by its distinguished name."""
-    lost, places = _lost(rows), _places(rows)
-    locked = any(row.entity is Entity.CLUSTER and row.admin > Admin.UNLOCKED for row in rows)
-
-    def state(service: Row) -> int:
-        if locked or service.admin != Admin.UNLOCKED:
-            return FINE
-        own = places[service.name]
-        if not any(row.role == HaState.ACTIVE and row.confirmed and row.nodeid not in lost for row in own):
-            return DOWN
-        return DEGRADED if any(row.entity is Entity.UNIT or not row.confirmed for row in own) else FINE
-
-    return {row.name: state(row) for row in rows if row.entity is Entity.INSTANCE}
 
 
 def _lost(rows: Sequence[Row]) -> set[int]:
@@ -129,32 +59,16 @@ def _has_failed(row: Row) -> bool:
     )
 
 
-def as_text(
-    cluster: str,
-    rows: Sequence[Row],
-    now: float,
-    state: int,
-    warnings: Sequence[str] = (),
-    model: ClusterHealth | None = None,
-) -> str:
-    """Format the status table. `now` is a Unix time. Without a `model`, `state` is the result of health()."""
-    nodes = [row for row in rows if row.entity is Entity.NODE]
-    warned = [f"Warning: {warning}" for warning in warnings]
-    if not nodes:
+def as_text(cluster: str, rows: Sequence[Row], now: float, model: ClusterHealth) -> str:
+    """Format the status table. `now` is a Unix time."""
+    warned = [f"Warning: {warning}" for warning in model.warnings]
+    if not any(row.entity is Entity.NODE for row in rows):
         head = f"{cluster}: no services are configured (amf.conf is missing or defines none)"
         return "\n".join([head, *warned])
-    if model is None:
-        quorate, summary = not _lacks_quorum(rows), health_summary(rows, state)
-        present = [row.operational == Operational.ENABLED for row in nodes]
-        noted = (row for row in rows if row.note and row.entity in (Entity.CLUSTER, Entity.NODE))
-        notes, advice = [f"{row.label}: {row.note}" for row in noted], []
-    else:
-        quorate, summary = model.quorate, model.summary
-        present = [node.is_member for node in model.nodes]
-        notes, advice = list(_node_notes(model)), list(_advice(model))
-    head = f"{cluster}: {'quorate' if quorate else 'no quorum'}, {sum(present)} of {len(present)} nodes"
+    present = [node.is_member for node in model.nodes]
+    head = f"{cluster}: {'quorate' if model.quorate else 'no quorum'}, {sum(present)} of {len(present)} nodes"
     lines = aligned(HEAD, service_rows(rows, now, model))
-    return "\n".join([f"{head:<54}  {summary}", *warned, *notes, *lines, *advice])
+    return "\n".join([f"{head:<54}  {model.summary}", *warned, *_node_notes(model), *lines, *_advice(model)])
 
 
 def _node_notes(model: ClusterHealth) -> Iterator[str]:
@@ -174,17 +88,17 @@ def _advice(model: ClusterHealth) -> Iterator[str]:
 
 
 def service_rows(
-    rows: Sequence[Row], now: float, model: ClusterHealth | None = None
+    rows: Sequence[Row], now: float, model: ClusterHealth
 ) -> Iterator[tuple[str, str, str, str, str]]:
     """Yield table rows matching HEAD, unhealthy services first. Only a service's first row has its name."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost = _lost(rows)
     services = (row for row in rows if row.entity is Entity.INSTANCE)
-    states, places, waits = states_of(rows), _places(rows), awaited(rows)
-    verdicts = {one.name: one.state for one in model.services} if model is not None else {}
+    places, waits = _places(rows), awaited(rows)
+    verdicts = {one.name: one.state for one in model.services}
 
     def severity(service: Row) -> int:
-        return verdicts[service.label].severity if service.label in verdicts else states[service.name]
+        return verdicts[service.label].severity if service.label in verdicts else 0
 
     for service in sorted(services, key=severity, reverse=True):
         name = service.label
@@ -257,14 +171,8 @@ def ago(seconds: float) -> str:
     return " ".join(part for part in parts if not (part.startswith("0 ") and len(parts) > 1))
 
 
-def as_json(
-    cluster: str,
-    rows: Sequence[Row],
-    state: int,
-    warnings: Sequence[str] = (),
-    model: ClusterHealth | None = None,
-) -> str:
-    """Format the status as JSON, with Unix times. The member `health` is null without a `model`."""
+def as_json(cluster: str, rows: Sequence[Row], model: ClusterHealth) -> str:
+    """Format the status as JSON, with Unix times."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost, places = _lost(rows), _places(rows)
     services = [
@@ -302,9 +210,9 @@ def as_json(
             "works": one.is_member,
             "note": "" if one.is_member else ABSENT_NOTE,
         }
-        for one in (model.nodes if model is not None and labels else ())
+        for one in (model.nodes if labels else ())
         if one.nodeid not in labels
     ]
-    word = ("fine", "degraded", "down")[state]
-    status = {"cluster": cluster, "state": word, "nodes": nodes, "services": services, "warnings": warnings}
-    return json.dumps({**status, "health": None if model is None else model.as_json()}, indent=2)
+    word = ("fine", "degraded", "down")[exit_status(model)]
+    status = {"cluster": cluster, "state": word, "nodes": nodes, "services": services}
+    return json.dumps({**status, "warnings": model.warnings, "health": model.as_json()}, indent=2)

@@ -1,18 +1,18 @@
 """The status output of aisexec-amf, and its detection of completed administrative commands."""
 
 import json
-from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from aisexec.services.definitions.warning import WARNING_KEY
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
-from libais.errors import InvalidParamError, NotExistError
+from libais.errors import NotExistError
 from tools.amf.admin_commands import is_done
-from tools.amf.command import OLD_DAEMON, main, of_entity, with_assignments
+from tools.amf.command import main, of_entity
 from tools.amf.command import status as show_status
-from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, health, health_summary
+from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, exit_status
+from tools.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 
 ON, OFF = Operational.ENABLED, Operational.DISABLED
 NOW = 1_000_000
@@ -45,6 +45,17 @@ def unit(name, number, state=ON, presence=Presence.INSTANTIATED, since=10, note=
 CLUSTER = Row(Entity.CLUSTER, "cluster", "cluster", operational=ON, admin=Admin.UNLOCKED)
 NODES = [CLUSTER, node(1, "alpha"), node(2, "beta")]
 WEB = [*NODES, service("web"), place("web", 1, since=273_600), place("web", 2, HaState.STANDBY)]
+MEMBERS = (NodeHealth("alpha", 1, NodeState.ONLINE), NodeHealth("beta", 2, NodeState.ONLINE))
+
+
+@pytest.fixture(autouse=True)
+def cluster_name(monkeypatch):
+    monkeypatch.setattr("tools.amf.command.name_of_cluster", lambda: "demo")
+
+
+def model(**states):
+    services = tuple(ServiceHealth(name, state, "The reason.") for name, state in states.items())
+    return ClusterHealth("demo", "alpha", True, MEMBERS, services)
 
 
 def test_status_table_lists_unhealthy_services_first():
@@ -54,60 +65,46 @@ def test_status_table_lists_unhealthy_services_first():
         nodeid=1, presence=Presence.INSTANTIATING, since=(NOW - 8) * 10**9,
     )  # fmt: skip
     rows = [*WEB, service("db"), place("db", 1, done=False), step, failed, service("old", Admin.LOCKED)]
-    assert as_text("demo", rows, NOW, DOWN).splitlines() == [
-        "demo: quorate, 2 of 2 nodes                             db: not running",
+    health = model(web=Health.HEALTHY, db=Health.FAILED, old=Health.STOPPED)
+    assert as_text("demo", rows, NOW, health).splitlines() == [
+        "demo: quorate, 2 of 2 nodes                             db: failed",
         "SERVICE  NODE   ROLE      SINCE    NOTE",
         "db       alpha  starting  10 s     starting postgresql for 8 s",
         "         beta   failed    2 s      program does not start; aisexec-amf repaired beta",
         "web      alpha  active    3 d 4 h",
         "         beta   standby   10 s",
         "old             locked",
+        "",
+        "db: failed. The reason.",
     ]
 
 
-@pytest.mark.parametrize(
-    ("names", "expected"),
-    [
-        (["a"], "a: not running"),
-        (["a", "b"], "a, b: not running"),
-        (["a", "b", "c", "d", "e"], "a, b, c and 2 more: not running"),
-    ],
-)
-def test_headline_names_the_services_that_are_down(names, expected):
-    assert health_summary([*WEB, *map(service, names)], DOWN) == expected
-
-
 def test_without_quorum_the_state_on_other_nodes_is_unknown():
-    absent = [node(2, "beta", OFF, "not there"), node(3, "gamma", OFF, "not there")]
-    rows = [CLUSTER._replace(operational=OFF), node(1, "alpha"), *absent, service("web"), service("db")]
-    text = as_text("demo", rows, NOW, health(rows))
-    assert text.splitlines()[0].endswith("web, db: stopped on this node; state on beta, gamma unknown")
+    rows = [CLUSTER._replace(operational=OFF), NODES[1], node(2, "beta", OFF, "not there"), service("web")]
+    nodes = (MEMBERS[0], NodeHealth("beta", 2, NodeState.UNKNOWN))
+    text = as_text("demo", rows, NOW, replace(model(web=Health.UNKNOWN), quorate=False, nodes=nodes))
+    assert text.splitlines()[0].endswith("no quorum on this node; state on beta unknown")
     assert "nowhere" not in text
 
 
 def test_status_without_services_says_so():
-    assert "amf.conf is missing" in as_text("demo", [CLUSTER], NOW, FINE)
-    assert health([CLUSTER]) == FINE
+    assert "amf.conf is missing" in as_text("demo", [CLUSTER], NOW, model())
+    assert exit_status(model()) == FINE
 
 
 @pytest.mark.parametrize(
-    ("rows", "state"),
+    ("health", "state"),
     [
-        (WEB, FINE),
-        ([*WEB[:2], node(2, "beta", OFF, "not there"), *WEB[3:]], DEGRADED),
-        ([CLUSTER, node(1, "alpha", OFF, "not there"), *WEB[2:]], DOWN),
-        ([*WEB, unit("web", 2, OFF)], DEGRADED),
-        ([*WEB, unit("web", 2, presence=Presence.TERMINATION_FAILED)], DEGRADED),
-        ([*NODES, service("web"), place("web", 1), place("web", 2, HaState.STANDBY, False)], DEGRADED),
-        ([*NODES, service("web"), place("web", 1, done=False)], DOWN),
-        ([*NODES, service("web")], DOWN),
-        ([*NODES, service("web", Admin.LOCKED)], FINE),
-        ([CLUSTER._replace(admin=Admin.LOCKED), *NODES[1:], service("web")], FINE),
+        (Health.HEALTHY, FINE),
+        (Health.STOPPED, FINE),
+        (Health.DEGRADED, DEGRADED),
+        (Health.FAILED, DOWN),
+        (Health.UNKNOWN, DOWN),
     ],
 )
-def test_health_follows_from_nodes_units_and_assignments(rows, state):
-    assert health(rows) == state
-    assert json.loads(as_json("demo", rows, state))["state"] == ("fine", "degraded", "down")[state]
+def test_exit_status_follows_from_the_health_model(health, state):
+    assert exit_status(model(web=health)) == state
+    assert json.loads(as_json("demo", WEB, model(web=health)))["state"] == ("fine", "degraded", "down")[state]
 
 
 @pytest.mark.parametrize(
@@ -165,7 +162,8 @@ def test_a_unit_is_named_by_its_service_and_node():
 
 
 def test_node_with_only_a_standby_is_healthy():
-    assert health(with_assignments(WEB, of_entity(WEB, "beta"))) == FINE
+    amf = SimpleNamespace(entities=lambda: WEB, health=lambda: model(web=Health.HEALTHY, db=Health.FAILED))
+    assert show_status(amf, SimpleNamespace(entity="beta", json=False, watch=False)) == FINE
 
 
 def test_restart_of_a_stopped_unit_is_done_immediately():
@@ -198,18 +196,10 @@ def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, caps
     assert main(["check", str(new)]) == 1
 
 
-def test_status_of_an_older_daemon_shows_its_warnings(monkeypatch, capsys):
-    def unknown_request():
-        raise InvalidParamError("health")
-
-    def get(key):
-        if key != WARNING_KEY:
-            raise NotExistError(key)
-        return SimpleNamespace(plain="amf.conf on beta differs")
-
-    monkeypatch.setattr("libais.cmap.Handle", lambda: nullcontext(SimpleNamespace(get=get)))
-    amf = SimpleNamespace(entities=lambda: [CLUSTER], health=unknown_request)
+def test_status_shows_the_warnings(capsys):
+    health = replace(model(), warnings=("amf.conf on beta differs",))
+    amf = SimpleNamespace(entities=lambda: [CLUSTER], health=lambda: health)
     show_status(amf, SimpleNamespace(entity=None, json=False, watch=False))
     assert capsys.readouterr().out.splitlines()[1] == "Warning: amf.conf on beta differs"
     show_status(amf, SimpleNamespace(entity=None, json=True, watch=False))
-    assert json.loads(capsys.readouterr().out)["warnings"] == ["amf.conf on beta differs", OLD_DAEMON]
+    assert json.loads(capsys.readouterr().out)["warnings"] == ["amf.conf on beta differs"]
