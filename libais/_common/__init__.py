@@ -4,7 +4,7 @@ import sys
 from enum import Enum
 
 
-def publish(package: str) -> None:
+def set_public_module(package: str) -> None:
     """Give the exceptions and value types in a package's `__all__` the package as their `__module__`.
 
     Tracebacks and pickles then show a public name, which every release can import.  Pickles written by

@@ -24,6 +24,6 @@ class RingId(NamedTuple):
     seq: int
 
 
-# Several services export these types, so pickles name one of them.  See `publish`.
+# Several services export these types, so pickles name one of them.  See `set_public_module`.
 Dispatch.__module__ = RingId.__module__ = "libais.cpg"
 sys.modules["libais._types"] = sys.modules[__name__]

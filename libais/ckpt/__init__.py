@@ -36,7 +36,7 @@ from aisexec_ipc.layouts.ckpt import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish
+from libais._common import set_public_module
 from libais._common.call_thread import awaitable
 from libais._common.sa_types import Name, packed_name
 from libais._common.types import Dispatch
@@ -62,7 +62,7 @@ __all__ = [
     "Status",
     "Synchronized",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 CreationFlag = CkptCreationFlag
 OpenFlag = CkptOpenFlag

@@ -53,7 +53,7 @@ from aisexec_ipc.layouts.cmap import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish
+from libais._common import set_public_module
 from libais._common.handle import ContextHandle
 from libais._common.types import Dispatch
 from libais.cmap._iteration import Iteration
@@ -87,7 +87,7 @@ __all__ = [
     "Value",
     "ValueType",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 Key = str | bytes
 NotifyCallback = Callable[["Handle", Notification], object]

@@ -55,7 +55,7 @@ from aisexec_ipc.layouts.cpg import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish
+from libais._common import set_public_module
 from libais._common.buffers import flatten, fragments, total_size
 from libais._common.handle import Retry
 from libais._common.multicast import MulticastHandle
@@ -101,7 +101,7 @@ __all__ = [
     "TotemChange",
     "ZeroCopyBuffer",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 Group = str | bytes
 DeliverCallback = Callable[["Handle", Deliver], object]

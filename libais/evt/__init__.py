@@ -41,7 +41,7 @@ from aisexec_ipc.layouts.evt import (
 )
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish
+from libais._common import set_public_module
 from libais._common.call_thread import awaitable
 from libais._common.opening import OpeningHandle
 from libais._common.sa_types import Name, packed_name
@@ -65,7 +65,7 @@ __all__ = [
     "publish",
     "subscribe",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 OpenFlag = EvtOpenFlag
 Priority = EvtPriority

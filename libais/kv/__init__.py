@@ -28,7 +28,7 @@ from aisexec_ipc.kv import (
     prefix_end,
 )
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish
+from libais._common import set_public_module
 from libais._common.closing import Closing
 from libais._common.timeouts import end_of
 from libais.errors import LibraryError
@@ -57,7 +57,7 @@ __all__ = [
     "Txn",
     "prefix_end",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 
 class Handle(Operations, Closing):

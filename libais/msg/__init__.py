@@ -77,7 +77,7 @@ from aisexec_ipc.layouts.msg import (
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
-from libais._common import publish, timeouts
+from libais._common import set_public_module, timeouts
 from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
 from libais._common.threads import threaded, threaded_list, threaded_open
 from libais._common.types import Dispatch
@@ -137,7 +137,7 @@ __all__ = [
     "Track",
     "WorkQueue",
 ]
-publish(__name__)
+set_public_module(__name__)
 
 Change = MsgChange
 Limit = MsgLimit
