@@ -6,11 +6,12 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from aisexec.config import Effective, Loaded, Machine, check_report, explain, load, this_machine
 from aisexec.config.drbd import pacemaker_handler
-from aisexec.config.explain import protection_report, store_report
-from aisexec.config.machine import describe_agent, describe_resource
+from aisexec.config.explain import check_report, explain, protection_report, store_report
+from aisexec.config.load import Loaded, load
+from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
 from aisexec.config.missing import strictly_effective
+from aisexec.config.model import Effective
 from aisexec.config.unit_order import ordered_after_daemon
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses

@@ -11,10 +11,11 @@ from typing import Protocol, cast
 
 import gevent
 
-from aisexec.config import Effective, Loaded
 from aisexec.config.executive import executive_options
 from aisexec.config.explain import files_in_use
 from aisexec.config.keys import configuration_keys
+from aisexec.config.load import Loaded
+from aisexec.config.model import Effective
 from aisexec.diagnostics.blackbox import Blackbox
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.diagnostics.refusal import log_refusal
@@ -40,8 +41,8 @@ from aisexec.net.transports import create_transport
 from aisexec.node.context import Buffers
 from aisexec.node.executive import Executive
 from aisexec.options import Options
+from aisexec.services.base.programs import Programs
 from aisexec.services.ledger.leases import LEDGER_FILE
-from aisexec.services.programs import Programs
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
 from aisexec_ipc.addresses import socket_directory

@@ -1,7 +1,8 @@
 """The types of the health model, which the daemon computes and its clients display.
 
-aisexec.services.amf.health holds the rules for services and nodes. The verdict on the whole cluster is
-derived here, because a client receives the services in several pages. Reasons and next steps are sentences.
+aisexec.services.failover.amf.health holds the rules for services and nodes. The verdict on the whole cluster
+is derived here, because a client receives the services in several pages. Reasons and next steps are
+sentences.
 """
 
 from __future__ import annotations

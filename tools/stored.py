@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
-from aisexec.config import load
+from aisexec.config.load import load
 from aisexec.host.journal_files import JournalFiles
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.state import StateError, enter_state_directory
@@ -21,20 +21,20 @@ from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
 from aisexec.journal.records import FormatError, segment_header
 from aisexec.journal.recovery import DamageError, Recovered, recover
 from aisexec.journal.steps import NewSegment
-from aisexec.services.amf.table.admin_state import ADMIN_STATE_FILE
-from aisexec.services.amf.table.attributes import ATTRIBUTES_FILE
-from aisexec.services.ckpt.records import PREFIX as CHECKPOINTS
-from aisexec.services.ckpt.records import load_checkpoints
+from aisexec.services.data.ckpt.records import PREFIX as CHECKPOINTS
+from aisexec.services.data.ckpt.records import load_checkpoints
+from aisexec.services.data.kv import records as kv_records
+from aisexec.services.data.kv.persistence import load_store
+from aisexec.services.data.kv.replica import REVISION_MAX
+from aisexec.services.data.lck.numbers import FILE as LOCK_NUMBERS
+from aisexec.services.data.msg.items import MSG_STORED
+from aisexec.services.data.msg.records import PREFIX as QUEUES
+from aisexec.services.data.msg.records import load_queues
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
-from aisexec.services.kv import records as kv_records
-from aisexec.services.kv.persistence import load_store
-from aisexec.services.kv.replica import REVISION_MAX
-from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
-from aisexec.services.msg.items import MSG_STORED
-from aisexec.services.msg.records import PREFIX as QUEUES
-from aisexec.services.msg.records import load_queues
+from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
+from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.layouts.msg import parts_of
 from libais._common.sa_types import decode

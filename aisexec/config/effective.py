@@ -24,8 +24,8 @@ from aisexec.config.rights import rights
 from aisexec.config.schema import Values
 from aisexec.config.security import OVERHEAD, derive_crypto, derive_security
 from aisexec.config.timing import Timing
+from aisexec.config.types.cluster import NOTHING
 from aisexec.exit_codes import ExitCode
-from aisexec.services.amf.model import NOTHING
 
 NICE = {"max": -20, "min": 19}
 

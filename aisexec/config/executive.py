@@ -6,8 +6,8 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from aisexec.config.model import Effective
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.options import ExecutiveOptions
 
 
 def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOptions:

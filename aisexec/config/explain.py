@@ -9,8 +9,8 @@ from aisexec.config.load import Loaded, file_paths
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
+from aisexec.config.types.lease_length import SPARE, STOPPING, lease_length, takeover_time
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.lease_length import SPARE, STOPPING, lease_length, takeover_time
 from aisexec.totem.ticks import drop_time
 from aisexec_ipc.votes import votes_needed
 

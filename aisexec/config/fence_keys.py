@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from aisexec.config.schema import Values
 from aisexec.icmap import Icmap, Value, text, u32
-from aisexec.services.ledger.fence_topology import DEVICE_PREFIX, Target, Topology
+from aisexec.services.fencing.fence_topology import DEVICE_PREFIX, Target, Topology
 
 
 def device_keys(root: Values) -> Iterator[tuple[str, Value]]:

@@ -11,7 +11,7 @@ from aisexec.config.grammar import parse
 from aisexec.config.problems import Problems, Where
 from aisexec.config.rights import rights
 from aisexec.config.schema import Values, validate
-from aisexec.services.options import Principals, Right
+from aisexec.config.types.options import Principals, Right
 
 PORT: Final = 2379
 LISTENERS_MAX: Final = 16

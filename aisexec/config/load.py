@@ -17,9 +17,9 @@ from aisexec.config.old_form import translate
 from aisexec.config.paths import DEFAULT_PATH, config_path, is_in_openais_directory
 from aisexec.config.problems import Problem, Problems, Where, exit_code_of
 from aisexec.config.schema import Values, validate
+from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
 from aisexec.config.uidgid import UidGid, admit_ais, from_directory, from_sections
 from aisexec.exit_codes import ExitCode
-from aisexec.services.options import AMF_CONF, COROSYNC_CONF
 
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
+from aisexec.config.types.cluster import OCF_ROOT
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
-from aisexec.services.amf.model import OCF_ROOT
 
 if TYPE_CHECKING:
     from aisexec.net.rdma.port import Port

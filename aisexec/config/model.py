@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.options import Principals, Right
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.settings import NetworkSettings
-from aisexec.services.amf.model import NOTHING, Cluster
-from aisexec.services.options import Principals, Right
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.settings import Settings
 
 

@@ -8,8 +8,8 @@ from aisexec.config.model import Quorum
 from aisexec.config.nodes import ResolvedNode
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
+from aisexec.config.types.quorum import DeviceOptions
 from aisexec.exit_codes import ExitCode
-from aisexec.services.votequorum.options import DeviceOptions
 from aisexec_ipc.votes import TieBreaker
 
 _NODEIDS = re.compile(r"[0-9]{1,10}(?: +[0-9]{1,10})*", re.ASCII)

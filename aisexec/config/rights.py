@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
-from aisexec.services.options import Principals, Right
+from aisexec.config.types.options import Principals, Right
 
 
 def rights(root: Values, problems: Problems) -> dict[Right, Principals]:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from aisexec.host.guard_files import record_of
-from aisexec.services.programs import Command, NoPrograms, ProgramEvent, Programs
+from aisexec.services.base.programs import Command, NoPrograms, ProgramEvent, Programs
 from aisexec.totem.types import LOG_ERR
 from aisexec_guard.protocol import SOCKET_SUFFIX
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class LazyPrograms:
-    """An aisexec.services.programs.Programs that ignores all requests until begin() has started the guard."""
+    """An implementation of `Programs` that ignores all requests until begin() has started the guard."""
 
     def __init__(self, state_dir: str, log: Log, token_timeout: Callable[[], float] = lambda: 0.0) -> None:
         self._state_dir = state_dir

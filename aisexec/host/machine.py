@@ -17,8 +17,8 @@ from typing import Any, Final
 
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Stored
-from aisexec.services.machine import Memory, Watchdog
-from aisexec.services.programs import NoPrograms, Programs
+from aisexec.services.base.machine import Memory, Watchdog
+from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
 
 # linux/watchdog.h
@@ -116,7 +116,7 @@ AGENTS_COMMANDS: Final = Path(__file__).parents[2] / "libais" / "ocf" / "bin"
 
 
 class LocalMachine:
-    """The daemon's implementation of aisexec.services.machine.Machine."""
+    """The daemon's implementation of aisexec.services.base.machine.Machine."""
 
     def __init__(self, proc: str = "/proc", files: StoredFiles | None = None) -> None:
         self._proc = proc

@@ -16,9 +16,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
+from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.host.machine import AGENTS_COMMANDS
-from aisexec.services.programs import DLM_AGENT, Command, Mount, ProgramEvent, Resumed
+from aisexec.services.base.programs import Command, Mount, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
@@ -110,7 +111,7 @@ class AdoptedProcess:
 
 
 class GuardedPrograms:
-    """Implements aisexec.services.programs.Programs by sending requests to the guard."""
+    """Implements aisexec.services.base.programs.Programs by sending requests to the guard."""
 
     def __init__(self, state_dir: str, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
         """Re-adopt or start the guard for `state_dir`, which no other executive on this machine uses."""

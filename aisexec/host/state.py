@@ -65,7 +65,7 @@ class RingIdFile:
 
     Views of durable state are ordered by these numbers, so a node with a journal skips those that it may have
     lost in a power cut. It does not skip with a quorum device, where the numbers also measure time
-    (aisexec.services.newest_quorum).
+    (aisexec.services.base.newest_quorum).
     """
 
     def __init__(self, state_dir: str, nodeid: int) -> None:

@@ -23,7 +23,7 @@ from aisexec.net.base import Transport
 from aisexec.node.context import Buffers
 from aisexec.node.effects import Respond
 from aisexec.node.executive import Executive
-from aisexec.services.programs import ProgramEvent
+from aisexec.services.base.programs import ProgramEvent
 from aisexec.totem.types import LOG_NOTICE
 from aisexec.turn.runner import Loop, Runner
 from aisexec_ipc.server.server import Server

@@ -13,11 +13,11 @@ from typing import Any, Protocol
 import gevent
 from gevent.event import AsyncResult
 
+from aisexec.config.types.options import ConfigResult, FileTask
 from aisexec.icmap import Icmap
 from aisexec.node.effects import LoggingKeysChanged, ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
-from aisexec.services.options import ConfigResult, FileTask
-from aisexec.services.reload import publish_error
+from aisexec.services.configuration.reload import publish_error
 from aisexec.totem.settings import Settings
 
 TOTEM_KEYS_PERIOD = 1.0

@@ -11,24 +11,24 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from aisexec.config import Effective, Loaded, load, this_machine
 from aisexec.config.changes import Change, Effect, changes
-from aisexec.config.compared import compared_settings
 from aisexec.config.keys import configuration_keys
 from aisexec.config.live_logging import live_logging
 from aisexec.config.live_totem import live_totem, written_keys
-from aisexec.config.load import as_bytes, file_paths
+from aisexec.config.load import Loaded, as_bytes, file_paths, load
+from aisexec.config.machine import this_machine
 from aisexec.config.missing import strictly_effective
-from aisexec.config.model import Network
+from aisexec.config.model import Effective, Network
+from aisexec.config.types.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.host import config_files
 from aisexec.icmap import Icmap, Value
+from aisexec.loop.compared import compared_settings
 from aisexec.net._libcrypto import LibcryptoError
 from aisexec.net.base import Transport
 from aisexec.net.interfaces import interface_addresses
 from aisexec.net.knet.keys import make_seal
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 

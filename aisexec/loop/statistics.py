@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-from aisexec.services.cmap.stats_map import CONNECTION_KEYS, Connection
+from aisexec.services.corosync.cmap.stats_map import CONNECTION_KEYS, Connection
 from aisexec.totem.ring import CONTINUOUS_GATHER_WARNING
 from aisexec.totem.stack import Totem
 from aisexec.turn.runner import Runner
@@ -13,7 +13,7 @@ from aisexec_ipc.server.connection import Connection as ServerConnection
 
 
 class Statistics:
-    """The daemon's implementation of aisexec.services.cmap.stats_map.Source, which documents the methods."""
+    """The daemon's implementation of cmap's `stats_map.Source`, which documents the methods."""
 
     def __init__(self, counters: Callable[[], Iterator[tuple[str, int]]], runner: Runner) -> None:
         self.counters = counters

@@ -5,16 +5,16 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromSt
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
-from aisexec.services._admission cimport MulticastAdmission
-from aisexec.services._multicasts cimport Multicasts
+from aisexec.services.base._admission cimport MulticastAdmission
+from aisexec.services.base._multicasts cimport Multicasts
 from aisexec.totem._assembly cimport Sink
 from aisexec.totem._state cimport CoreState
 
 import copy
 import struct
 
-from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES
-from aisexec.services.base import AnomalyError
+from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES
+from aisexec.services.base.service import AnomalyError
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layouts.cpg import BadMessageError
 from aisexec_ipc.layout import ShortBufferError

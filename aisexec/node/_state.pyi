@@ -3,8 +3,8 @@ from collections.abc import Callable
 from aisexec.journal.steps import Step
 from aisexec.node.effects import ExecutiveEffect, WriteJournal
 from aisexec.node.sync import Sync
-from aisexec.services._multicasts import Multicasts
-from aisexec.services.base import Client, Service
+from aisexec.services.base._multicasts import Multicasts
+from aisexec.services.base.service import Client, Service
 from aisexec.totem.core import Core
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.layout import Buffer

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Set
 from typing import Final
 
-from aisexec.services.options import ExecutiveOptions
+from aisexec.config.types.options import ExecutiveOptions
 
 ALONE_TIMEOUT_MAX: Final = 3.0
 """The seconds without traffic after which a node assumes that it is alone.

@@ -1,10 +1,12 @@
-"""Implements `aisexec.services.base.Context`, the interface through which a service uses the executive."""
+"""Implements `Context`, the interface through which a service uses the executive."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence, Set
 from typing import Protocol
 
+from aisexec.config.types.cluster import Cluster
+from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.icmap import Icmap
 from aisexec.journal.steps import Step
 from aisexec.node.effects import (
@@ -18,13 +20,11 @@ from aisexec.node.effects import (
     StoreExpectedVotes,
 )
 from aisexec.node.sync import Sync
-from aisexec.services.amf.model import Cluster
-from aisexec.services.base import Service
-from aisexec.services.links import Links
-from aisexec.services.machine import Machine
-from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
-from aisexec.services.timers import Alarm
+from aisexec.services.base.links import Links
+from aisexec.services.base.machine import Machine
+from aisexec.services.base.newest_quorum import NewestQuorum
+from aisexec.services.base.service import Service
+from aisexec.services.base.timers import Alarm
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log
 from aisexec_ipc._event_batch import Batches

@@ -10,9 +10,9 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
+from aisexec.services.base.links import Links
+from aisexec.services.base.timers import Alarm
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.links import Links
-from aisexec.services.timers import Alarm
 from aisexec.totem.stack import Totem
 from aisexec.totem.ticks import INTERVAL_TICKS, tick_of
 

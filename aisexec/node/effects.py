@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from aisexec.config.types.options import FileTask
 from aisexec.journal.steps import Step
-from aisexec.services.options import FileTask
 from aisexec.totem.types import Effect
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.layout import Buffer

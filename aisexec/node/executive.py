@@ -12,6 +12,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import cast
 
+from aisexec.config.types.cluster import Cluster
+from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
+from aisexec.config.types.options import ExecutiveOptions as ExecutiveOptions
 from aisexec.exit_codes import ExitCode
 from aisexec.icmap import Change, Icmap, TrackEvent, i32, u8
 from aisexec.journal.steps import Step
@@ -45,26 +48,23 @@ from aisexec.node.effects import (
 )
 from aisexec.node.rights import Restricted, Rights, may_connect, restrict, rights_of
 from aisexec.node.sync import Sync
-from aisexec.services._admission import MulticastAdmission
-from aisexec.services.amf.model import Cluster
-from aisexec.services.base import Client, Message, Request, Service
-from aisexec.services.cmap import runtime_keys
-from aisexec.services.cmap.configuration_keys import apply_keys
-from aisexec.services.cmap.engine import Cmap
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.cpg.joinlist import MCAST
-from aisexec.services.evs.engine import Evs
+from aisexec.services.base._admission import MulticastAdmission
+from aisexec.services.base.links import Links
+from aisexec.services.base.machine import Machine, NoMachine
+from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
+from aisexec.services.base.newest_quorum import NewestQuorum
+from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.base.service import Client, Message, Request, Service
+from aisexec.services.base.timers import Alarm, Alarms
+from aisexec.services.configuration.reload import clear_error
+from aisexec.services.corosync.cmap import runtime_keys
+from aisexec.services.corosync.cmap.configuration_keys import apply_keys
+from aisexec.services.corosync.cmap.engine import Cmap
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.corosync.cpg.joinlist import MCAST
+from aisexec.services.data.evs.engine import Evs
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.links import Links
-from aisexec.services.machine import Machine, NoMachine
-from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
-from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, FileTask, Reconfiguration
-from aisexec.services.options import ExecutiveOptions as ExecutiveOptions
-from aisexec.services.programs import ProgramEvent
 from aisexec.services.registry import make_services
-from aisexec.services.reload import clear_error
-from aisexec.services.timers import Alarm, Alarms
 from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.services.cfg.engine import KILL_NODE, Cfg
-from aisexec.services.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
+from aisexec.services.base.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
+from aisexec.services.corosync.cfg.engine import KILL_NODE, Cfg
 from aisexec.version import OLDEST_PEER, VERSION
 
 ADVICE: Final = f"upgrade it to {OLDEST_PEER} first, or stop all nodes and upgrade them together"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from aisexec.services.base import Client, Request, Service
-from aisexec.services.options import Principals, Right
+from aisexec.config.types.options import Principals, Right
+from aisexec.services.base.service import Client, Request, Service
 from aisexec_ipc.layouts.amf import AmfRequest
 from aisexec_ipc.layouts.cfg import CfgRequest
 from aisexec_ipc.layouts.cmap import CmapRequest

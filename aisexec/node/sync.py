@@ -14,9 +14,7 @@ from typing import Final, Protocol
 
 from aisexec.limits import SERVICES_COUNT_MAX, SYNC_SERVICES_MAX
 from aisexec.node._state import SyncState
-from aisexec.services.base import Service
-from aisexec.services.definitions.messages import SERVICE as DEFINITIONS
-from aisexec.services.messages import (
+from aisexec.services.base.messages import (
     AISEXEC_MARK,
     ARRIVING,
     BARRIER,
@@ -27,7 +25,9 @@ from aisexec.services.messages import (
     ServiceBuild,
     SyncMessage,
 )
-from aisexec.services.timers import Alarm
+from aisexec.services.base.service import Service
+from aisexec.services.base.timers import Alarm
+from aisexec.services.configuration.definitions.messages import SERVICE as DEFINITIONS
 from aisexec.totem.types import Configuration, RingId
 
 PACED_STEP_INTERVAL: Final = 0.005

@@ -4,29 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.services.alerts.engine import Alerts
-from aisexec.services.amf.engine import Amf
-from aisexec.services.base import Context, Service
-from aisexec.services.cfg.engine import Cfg
-from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.clm.engine import Clm
-from aisexec.services.cmap.engine import Cmap
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.definitions.engine import Definitions
-from aisexec.services.distribution.engine import Distribution
+from aisexec.services.base.service import Context, Service
+from aisexec.services.configuration.definitions.engine import Definitions
+from aisexec.services.configuration.distribution.engine import Distribution
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.corosync.cfg.engine import Cfg
+from aisexec.services.corosync.cmap.engine import Cmap
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.corosync.mon import Mon
+from aisexec.services.corosync.pload import Pload
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
+from aisexec.services.corosync.watchdog.engine import Wd
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.clm.engine import Clm
+from aisexec.services.data.evs.engine import Evs
+from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.kv.engine import KeyValue
+from aisexec.services.data.lck.engine import Lck
+from aisexec.services.data.msg.engine import Msg
 from aisexec.services.durable.engine import Durable
-from aisexec.services.evs.engine import Evs
-from aisexec.services.evt.engine import Evt
-from aisexec.services.kv.engine import KeyValue
-from aisexec.services.lck.engine import Lck
+from aisexec.services.failover.alerts.engine import Alerts
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.mon import Mon
-from aisexec.services.msg.engine import Msg
-from aisexec.services.pload import Pload
-from aisexec.services.quorum import Quorum
-from aisexec.services.reload import Reload
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.watchdog.engine import Wd
 
 SERVICES: tuple[type[Service], ...] = (
     Cmap,

@@ -16,7 +16,7 @@ from aisexec.net.limits import TURN_MAX
 from aisexec.node.effects import ExecutiveEffect
 from aisexec.node.executive import Executive
 from aisexec.node.leaving import LEAVE_POLL, Leaving
-from aisexec.services.programs import ProgramEvent
+from aisexec.services.base.programs import ProgramEvent
 from aisexec.totem.types import RingId
 from aisexec.turn import _turn
 from aisexec.turn._clients import Clients

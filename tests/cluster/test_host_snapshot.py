@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.host.guard_files import name_of
-from aisexec.services.lease_length import STOPPING, lease_length
 from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.wait import wait_until

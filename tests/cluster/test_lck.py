@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.services.lease_length import STOPPING, lease_length
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from libais import lck, linking
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.services.lease_length import STOPPING, lease_length
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need, variant
 from tests.harness.node import RESTART_TOKEN, Node

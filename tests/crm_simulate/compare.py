@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from xml.etree.ElementTree import Element
 
-from aisexec.services.amf.model import Cluster, Component
+from aisexec.config.types.cluster import Cluster, Component
 from tests.crm_simulate.ours import Ours, Steps, load
 from tests.crm_simulate.outcome import PROMOTE, START, Action, Outcome, Placement, Situation
 from tests.crm_simulate.pacemaker import Ban, Pacemaker, Run

@@ -10,7 +10,8 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.amf.messages import (
+from aisexec.config.types.cluster import Cluster, Component, NodeCheck, Unit
+from aisexec.services.failover.amf.messages import (
     FIT,
     FailbackDue,
     Fitness,
@@ -19,15 +20,14 @@ from aisexec.services.amf.messages import (
     ReplicaReport,
     Shortfall,
 )
-from aisexec.services.amf.model import Cluster, Component, NodeCheck, Unit
-from aisexec.services.amf.names import resource_name
-from aisexec.services.amf.table import updates
-from aisexec.services.amf.table.assignments import confirm
-from aisexec.services.amf.table.attributes import SCORE_PREFIX, AttributeKey
-from aisexec.services.amf.table.fitness import apply_fitness, is_unreported
-from aisexec.services.amf.table.records import ACTIVE, NONE, STANDBY, Failback, Phase
-from aisexec.services.amf.table.scheduler import schedule
-from aisexec.services.amf.table.state import Table
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.assignments import confirm
+from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
+from aisexec.services.failover.amf.table.fitness import apply_fitness, is_unreported
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, Failback, Phase
+from aisexec.services.failover.amf.table.scheduler import schedule
+from aisexec.services.failover.amf.table.state import Table
 from tests.crm_simulate.outcome import PROMOTE, PROMOTION_SCORE, START, Action, Outcome, Placement, Situation
 
 ROUNDS_MAX = 10_000

@@ -11,6 +11,9 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final, cast
 
+from aisexec.config.types.cluster import NOTHING, Cluster
+from aisexec.config.types.options import ConfigResult, Reconfiguration
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.limits import CLIENT_EVENT_LIST_MAX, PENDING_LEAVES_MAX, PROCESSES_MAX
 from aisexec.node.effects import (
     CloseClient,
@@ -25,10 +28,7 @@ from aisexec.node.effects import (
     TotemKeysChanged,
 )
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.amf.model import NOTHING, Cluster
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.cpg.joinlist import PARTIAL_MCAST, PROCJOIN
-from aisexec.services.messages import (
+from aisexec.services.base.messages import (
     AISEXEC_MARK,
     CPG_PARTIAL_MCAST,
     CPG_PROC,
@@ -42,9 +42,9 @@ from aisexec.services.messages import (
     Source,
     exec_id,
 )
-from aisexec.services.options import ConfigResult, Reconfiguration
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.corosync.cpg.joinlist import PARTIAL_MCAST, PROCJOIN
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.totem.assembly import split
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.packing import Packer
@@ -114,7 +114,7 @@ class LoopedTotem(Totem):
         return True
 
     def _enqueue(self, packet: bytes, guarantee: int) -> None:
-        """Queue the messages that aisexec.services._admission gave directly to the packer."""
+        """Queue the messages that aisexec.services.base._admission gave directly to the packer."""
         fragmented, _, pieces = split(memoryview(packet))
         messages = [bytes(piece) for piece in pieces]
         messages[0] = self._partial + messages[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from aisexec.services.messages import GROUP_SERVICES
+from aisexec.services.base.messages import GROUP_SERVICES
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts.calls import Call

@@ -17,15 +17,15 @@ from typing import Any
 
 import pytest
 
-from aisexec.config import load
 from aisexec.config.grammar import parse
+from aisexec.config.load import load
 from aisexec.config.model import Destinations, Logging
 from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.log_outputs import LINE_MAX
 from aisexec.net.crypto import Verdict
 from aisexec.net.crypto_models import ALGORITHMS
 from aisexec.net.sealed_frame import OVERHEAD
-from aisexec.services.messages import GROUP_SERVICES
+from aisexec.services.base.messages import GROUP_SERVICES
 from aisexec.totem import wire
 from aisexec.totem.core import State
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX, RETRANSMIT_ENTRIES_MAX

@@ -11,7 +11,7 @@ from aisexec.config import grammar
 from aisexec.host.state import RingIdFile
 from aisexec.net import crypto
 from aisexec.net._replay_window import ReplayWindow
-from aisexec.services.cpg.fragments import Fragments
+from aisexec.services.corosync.cpg.fragments import Fragments
 from aisexec.totem import wire
 from aisexec.totem.core import Core
 from aisexec.totem.packing import PACKET_HEAD

@@ -9,9 +9,9 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from aisexec.config import load
+from aisexec.config.load import load
+from aisexec.config.types.options import Right
 from aisexec.node.rights import may_connect
-from aisexec.services.options import Right
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT, gateway, port_of
 from tools.aisctl.main import main as aisctl

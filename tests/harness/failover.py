@@ -8,10 +8,10 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import u32
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.amf.engine import Amf
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.sim.cluster.history import Notified
 from aisexec.sim.programs.program import Pending
 from aisexec_ipc.errors import CsError

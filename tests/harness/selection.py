@@ -26,8 +26,8 @@ NOT_QUICK = (
     "tests/unit/*/test_twin_*",
     "tests/unit/loop/test_turn.py",
     "tests/unit/net/test_every_transport.py",
-    "tests/unit/services/ckpt/*",
-    "tests/unit/services/msg/*",
+    "tests/unit/services/data/ckpt/*",
+    "tests/unit/services/data/msg/*",
 )
 
 SEEDED = ("tests/sim/", "tests/unit/services/")

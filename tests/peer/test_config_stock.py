@@ -13,7 +13,10 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.config import check_report, effective, load, this_machine
+from aisexec.config.effective import effective
+from aisexec.config.explain import check_report
+from aisexec.config.load import load
+from aisexec.config.machine import this_machine
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 

@@ -6,9 +6,11 @@ import ipaddress
 from collections.abc import Callable
 from pathlib import Path
 
-from aisexec.config import Machine, effective, load
+from aisexec.config.effective import effective
+from aisexec.config.load import load
+from aisexec.config.machine import Machine
 from aisexec.config.resolver import numeric_address
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.config.types.quorum import QuorumOptions
 from tests.quorum.model import World
 from tests.quorum.scripts import Script
 from tests.quorum.vqsim import Vqsim, address, configuration

@@ -13,10 +13,10 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from aisexec.services.base import Client
-from aisexec.services.quorum import Quorum
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.base.service import Client
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Layout

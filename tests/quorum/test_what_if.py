@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.services.votequorum.state import Ballot, NodeState
+from aisexec.services.corosync.votequorum.state import Ballot, NodeState
 from aisexec_ipc.votes import TieBreaker
 from tests.quorum.compare import SETTLED, options_of
 from tests.quorum.model import Node, World

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.alerts import deliveries
-from aisexec.services.alerts.messages import SERVICE
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.failover.alerts import deliveries
+from aisexec.services.failover.alerts.messages import SERVICE
 from aisexec.sim.cluster.history import Notified
 from aisexec.sim.cluster.notifier import BEGINS, ENDS
 from aisexec_ipc.layouts.amf import Operation

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.evt.engine import Evt
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.data.evt.engine import Evt
 from aisexec_ipc.layouts.amf import AmfRequest, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover
 from tests.harness.simulated import FAST

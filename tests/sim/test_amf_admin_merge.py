@@ -2,14 +2,14 @@
 
 import json
 
-from aisexec.services.amf import codec
-from aisexec.services.amf.admin.operations import apply_command
-from aisexec.services.amf.messages import AdminCommand
-from aisexec.services.amf.names import find_entity
-from aisexec.services.amf.table.admin_state import has_news, pack_admin_state, restore_admin_state
-from aisexec.services.amf.table.reload import migrate
-from aisexec.services.amf.table.stamps import STAMPS_MAX, Setting, Stamps
-from aisexec.services.amf.table.state import Table
+from aisexec.services.failover.amf import codec
+from aisexec.services.failover.amf.admin.operations import apply_command
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import find_entity
+from aisexec.services.failover.amf.table.admin_state import has_news, pack_admin_state, restore_admin_state
+from aisexec.services.failover.amf.table.reload import migrate
+from aisexec.services.failover.amf.table.stamps import STAMPS_MAX, Setting, Stamps
+from aisexec.services.failover.amf.table.state import Table
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.world import draw_world
 from aisexec_ipc.layouts.amf import Entity, Operation

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.services.amf.admin import commands, operations
-from aisexec.services.programs import Clean, Ended, Held
+from aisexec.services.base.programs import Clean, Ended, Held
+from aisexec.services.failover.amf.admin import commands, operations
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Ended
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.amf.table.assignments import confirm, issue
-from aisexec.services.amf.table.preferences import note_failure
-from aisexec.services.amf.table.state import Table
+from aisexec.services.failover.amf.table.assignments import confirm, issue
+from aisexec.services.failover.amf.table.preferences import note_failure
+from aisexec.services.failover.amf.table.state import Table
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover, described

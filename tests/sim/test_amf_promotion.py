@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.services.programs import Held
+from aisexec.services.base.programs import Held
 from aisexec.sim.cluster.history import Called, Notified
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation

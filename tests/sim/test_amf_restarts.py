@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.amf.admin.why import why
-from aisexec.services.amf.cluster.hello import Handshake
-from aisexec.services.amf.cluster.readoption import Readoption
-from aisexec.services.amf.cluster.supervisor import Supervisor
-from aisexec.services.amf.names import find_entity
-from aisexec.services.programs import Clean
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.base.programs import Clean
+from aisexec.services.failover.amf.admin.why import why
+from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.readoption import Readoption
+from aisexec.services.failover.amf.cluster.supervisor import Supervisor
+from aisexec.services.failover.amf.names import find_entity
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import HaState, Operation
 from tests.harness.failover import NAMES, Failover

@@ -7,10 +7,10 @@ from itertools import permutations, product
 
 import pytest
 
+from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.node.sync import PACED_STEP_INTERVAL
-from aisexec.services.amf.table.state import Table
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
+from aisexec.services.failover.amf.table.state import Table
 from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
-from aisexec.services.amf.runner.unit import UnitRunner
+from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
+from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover

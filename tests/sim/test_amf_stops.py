@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.ledger.failed_stops import is_dispensable
 from aisexec.services.ledger.voters import VoterSet
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Notified
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.world import draw_world

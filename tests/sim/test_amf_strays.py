@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 

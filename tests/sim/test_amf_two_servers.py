@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.cluster import NOTHING
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8, u32
-from aisexec.services.amf.model import NOTHING
-from aisexec.services.lck.engine import Lck
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.data.lck.engine import Lck
 from aisexec.sim.cluster.history import Notified, Regular
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

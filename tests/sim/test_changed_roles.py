@@ -8,14 +8,14 @@ from functools import partial
 import pytest
 
 from aisexec.icmap import u8, u32
+from aisexec.services.corosync.votequorum.counting import VOTES_PREFIX
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
 from aisexec.services.ledger.succession import is_successor
 from aisexec.services.ledger.voters import VoterSet, voters
-from aisexec.services.votequorum.counting import VOTES_PREFIX
-from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec.sim.cluster.history import Answered, Violation
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse

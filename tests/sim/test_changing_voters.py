@@ -6,13 +6,13 @@ from unittest.mock import patch
 
 import pytest
 
+from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import u8, u32
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import engine, tie, voters
 from aisexec.services.ledger.leases import LedgerDisk
 from aisexec.services.ledger.messages import BeginTerm, LastRing
 from aisexec.services.ledger.state import Phase
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from aisexec.sim.cluster.disk import Disk
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.cluster.network import Network

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.lease_length import STOPPING
+from aisexec.config.types.lease_length import STOPPING
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

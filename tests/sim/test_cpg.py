@@ -2,10 +2,10 @@
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.quorum import Quorum
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.corosync.quorum import Quorum
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import cpg

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.journal.recovery import recover
-from aisexec.services.ckpt.records import PREFIX
+from aisexec.services.data.ckpt.records import PREFIX
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.disk import BLOCK_FAULTS
 from aisexec.sim.cluster.run import Simulation

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.cluster import NOTHING
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import u8, u32
-from aisexec.services.amf.model import NOTHING
-from aisexec.services.amf.runner.local_units import LocalUnits
-from aisexec.services.definitions.engine import STATE_FILE, Definitions
-from aisexec.services.definitions.warning import WARNING_KEY
-from aisexec.services.reload import NOT_IN_USE, RELOAD_ERROR, Reload
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.configuration.definitions.engine import STATE_FILE, Definitions
+from aisexec.services.configuration.definitions.warning import WARNING_KEY
+from aisexec.services.configuration.reload import NOT_IN_USE, RELOAD_ERROR, Reload
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.sim.cluster.history import Delivered, Notified, Regular
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

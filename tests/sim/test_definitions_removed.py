@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.services.amf.model import NOTHING
+from aisexec.config.types.cluster import NOTHING
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, described

@@ -8,14 +8,22 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.services.amf.model import NOTHING
-from aisexec.services.base import Client
-from aisexec.services.distribution import codec
-from aisexec.services.distribution.catalogue import Catalogue
-from aisexec.services.distribution.engine import NOT_ENCRYPTED, Distribution
-from aisexec.services.distribution.messages import Action, Change, Commit, Copy, File, Result, Revision
-from aisexec.services.distribution.round import NO_QUORUM, Round
-from aisexec.services.options import AMF_CONF
+from aisexec.config.types.cluster import NOTHING
+from aisexec.config.types.options import AMF_CONF
+from aisexec.services.base.service import Client
+from aisexec.services.configuration.distribution import codec
+from aisexec.services.configuration.distribution.catalogue import Catalogue
+from aisexec.services.configuration.distribution.engine import NOT_ENCRYPTED, Distribution
+from aisexec.services.configuration.distribution.messages import (
+    Action,
+    Change,
+    Commit,
+    Copy,
+    File,
+    Result,
+    Revision,
+)
+from aisexec.services.configuration.distribution.round import NO_QUORUM, Round
 from aisexec.sim.checkers.distribution import Attempt, violations
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER

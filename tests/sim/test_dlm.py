@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.amf.admin.dlm_fencing import MEMBER_GRACE, NOTICE_DELAY_MAX
+from aisexec.services.failover.amf.admin.dlm_fencing import MEMBER_GRACE, NOTICE_DELAY_MAX
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import TWO, events

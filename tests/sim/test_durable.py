@@ -11,8 +11,8 @@ import pytest
 from aisexec.journal.limits import COMMIT_BYTES_MAX
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import Commit, Step
-from aisexec.services.ckpt import engine as ckpt
-from aisexec.services.ckpt.records import PREFIX, load_checkpoints
+from aisexec.services.data.ckpt import engine as ckpt
+from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.history import Answered

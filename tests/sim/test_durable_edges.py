@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from aisexec.journal.recovery import recover
-from aisexec.services.ckpt import persistence
-from aisexec.services.ckpt.records import PREFIX, load_checkpoints
+from aisexec.services.data.ckpt import persistence
+from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from aisexec.icmap import text, u32
+from aisexec.services.fencing.fence_topology import REQUEST_KEY
+from aisexec.services.fencing.unfencing import CHECK_INTERVAL
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.fence_topology import REQUEST_KEY
-from aisexec.services.ledger.unfencing import CHECK_INTERVAL
 from aisexec.sim.cluster.history import Violation
 from aisexec.sim.plans.plan import Votes
 from aisexec.sim.services.amf import unfenced

@@ -3,8 +3,8 @@
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.msg.engine import Msg
+from aisexec.services.data.ckpt.engine import Ckpt
+from aisexec.services.data.msg.engine import Msg
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY

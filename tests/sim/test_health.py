@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from aisexec.config.types.cluster import Kind
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.amf.limits import HEALTH_UNITS_MAX
-from aisexec.services.amf.model import Kind
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec_ipc.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker

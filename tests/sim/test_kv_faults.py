@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.kv.engine import KeyValue, Phase
+from aisexec.services.data.kv.engine import KeyValue, Phase
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -101,7 +101,7 @@ def test_ring_breaks_during_a_transfer_with_calls_waiting(faults):
 def test_journals_are_compacted_while_a_node_catches_up(monkeypatch):
     monkeypatch.setattr("aisexec.journal.journal.SEGMENT_BYTES_MIN", 16 * 1024)
     monkeypatch.setattr("aisexec.services.durable.writer.STEP_BYTES", 1000)
-    monkeypatch.setattr("aisexec.services.kv.persistence.COMPARED_AT_ONCE", 2)
+    monkeypatch.setattr("aisexec.services.data.kv.persistence.COMPARED_AT_ONCE", 2)
     plan = THREE + "heal 8\n" + client(1, 1, *(f"put p{n} 1500" for n in range(10))) + "2 leave 3\n"
     plan += client(3, 1, *(f"put p{n} 1500" for n in range(5, 20))) + "4 start 3\n4.1 stall 3 0.3\n"
     plan += client(4.02, 1, "work 100 0.01")

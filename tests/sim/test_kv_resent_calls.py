@@ -4,10 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from aisexec.services.base import Client
-from aisexec.services.kv.calls import Calls
-from aisexec.services.kv.messages import Function
-from aisexec.services.kv.watches import Caller
+from aisexec.services.base.service import Client
+from aisexec.services.data.kv.calls import Calls
+from aisexec.services.data.kv.messages import Function
+from aisexec.services.data.kv.watches import Caller
 from aisexec_ipc import kv
 
 

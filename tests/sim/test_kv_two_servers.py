@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.config import check_report
-from aisexec.config.explain import store_report
+from aisexec.config.explain import check_report, store_report
 from aisexec.config.store_pause import FENCE_TIME, longest_pause
 from aisexec.sim.cluster.clients import PROGRAMS
 from aisexec.sim.rehearsal import guard

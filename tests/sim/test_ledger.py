@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.types.lease_length import takeover_time
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8
-from aisexec.services.lease_length import takeover_time
+from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.ledger.control import LEVEL_KEY, WAITING_KEY
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.ledger.messages import Claim, Use
 from aisexec.services.ledger.term import Knowledge
-from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Answered, Notified
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from aisexec.services.amf.model import NOTHING
+from aisexec.config.types.cluster import NOTHING
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.services.amf.cluster.hello import Handshake
-from aisexec.services.amf.cluster.service_lease import ServiceLease
-from aisexec.services.amf.cluster.stop_times import StopTimes
-from aisexec.services.lck.engine import Lck
+from aisexec.services.data.lck.engine import Lck
+from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
+from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.ledger.engine import Ledger
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.run import Simulation, run

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 from aisexec.node import outdated
 from aisexec.node.sync import Sync
-from aisexec.services.definitions.engine import Definitions
+from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.ledger.engine import Ledger
 from tests.harness.failover import Failover
 

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.fence_devices import HANGS
 from aisexec.sim.rehearsal.failures import Failure
 from aisexec.sim.rehearsal.files import File, Files

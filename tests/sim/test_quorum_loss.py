@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.base import Service
-from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.cpg.engine import Cpg
+from aisexec.services.base.service import Service
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.history import Regular, Synchronised

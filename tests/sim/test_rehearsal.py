@@ -9,7 +9,7 @@ from textwrap import indent
 
 import pytest
 
-from aisexec.config import check_report
+from aisexec.config.explain import check_report
 from aisexec.sim.rehearsal.arguments import durations, switches
 from aisexec.sim.rehearsal.edits import edited
 from aisexec.sim.rehearsal.failures import Failure, single

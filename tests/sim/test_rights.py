@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.options import Principals, Right
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
 from aisexec.node.effects import Respond
-from aisexec.services.options import Principals, Right
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfRequest, Operation

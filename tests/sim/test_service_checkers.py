@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.amf.messages import EntryKind, SnapshotEntry
+from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
 from aisexec.sim.checkers import answers, left_behind, newcomers, one_moment, references
 from aisexec.sim.checkers.registry import ALL, Checker
 from aisexec.sim.cluster import notifier

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u8, u32
-from aisexec.services.amf.table.state import Table
-from aisexec.services.exchange import Exchange
+from aisexec.services.base.exchange import Exchange
+from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.ledger import engine
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.memory import Memory

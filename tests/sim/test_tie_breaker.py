@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.corosync.votequorum import tie_breaker
+from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import state
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
-from aisexec.services.votequorum import tie_breaker
-from aisexec.services.votequorum.engine import VoteQuorum
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.votes import TieBreaker

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.services.cpg.joinlist import MCAST, PROCLEAVE, SERVICE
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.corosync.cpg.joinlist import MCAST, PROCLEAVE, SERVICE
 from aisexec.sim.cluster.history import Delivered, Mark, ProgramDelivered, ProgramSent, Submitted
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.faults import make_plan

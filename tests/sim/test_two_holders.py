@@ -6,15 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.config.types.lease_length import with_drift
 from aisexec.icmap import text
-from aisexec.services.amf.cluster import sync
-from aisexec.services.amf.cluster.readoption import Readoption
-from aisexec.services.lease_length import with_drift
-from aisexec.services.ledger import engine, fencing, leases, term
+from aisexec.services.failover.amf.cluster import sync
+from aisexec.services.failover.amf.cluster.readoption import Readoption
+from aisexec.services.fencing import fencer as fencing
+from aisexec.services.fencing.unfencing import Unfencing
+from aisexec.services.ledger import engine, leases, term
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
 from aisexec.services.ledger.term import Ring, begin_term
-from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import VoterSet
 from aisexec.sim.cluster import agents
 from aisexec.sim.cluster.history import Notified

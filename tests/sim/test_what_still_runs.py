@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.services.amf.model import NOTHING
+from aisexec.config.types.cluster import NOTHING
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness import failover

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.data.msg.engine import Msg
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.msg.engine import Msg
 from aisexec.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.faults import make_plan

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from aisexec.node.executive import Executive
-from aisexec.services.base import AnomalyError
-from aisexec.services.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.service import AnomalyError
 from aisexec_ipc.layout import ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError
 

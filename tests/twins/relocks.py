@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.services.base import Client, Context
-from aisexec.services.lck.codec import encode
-from aisexec.services.lck.messages import Unlock
-from aisexec.services.lck.outbox import Outbox
-from aisexec.services.lck.relocks import Relocks, Unlocked
-from aisexec.services.lck.requests import Requests
-from aisexec.services.lck.table import Lock, Table
-from aisexec.services.serials import Key
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Client, Context
+from aisexec.services.data.lck.codec import encode
+from aisexec.services.data.lck.messages import Unlock
+from aisexec.services.data.lck.outbox import Outbox
+from aisexec.services.data.lck.relocks import Relocks, Unlocked
+from aisexec.services.data.lck.requests import Requests
+from aisexec.services.data.lck.table import Lock, Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.calls import pack_response
@@ -21,7 +21,7 @@ Handler = Callable[[Client, bytes], None]
 
 
 class RelockRequests:
-    """Reference implementation of aisexec.services.lck._relocks.RelockRequests."""
+    """Reference implementation of aisexec.services.data.lck._relocks.RelockRequests."""
 
     def __init__(
         self, context: Context, requests: Requests, table: Table, outbox: Outbox, relocks: Relocks

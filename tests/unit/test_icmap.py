@@ -11,7 +11,7 @@ import pytest
 
 from aisexec import icmap
 from aisexec.icmap import Change, Icmap, MapError, Track, TrackEvent, Value, ValueType, text, u8, u32, u64
-from aisexec.services.cmap.configuration_keys import apply_keys
+from aisexec.services.corosync.cmap.configuration_keys import apply_keys
 from aisexec_ipc.errors import CsError
 
 

@@ -55,19 +55,19 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     # These commands read the fence devices as the daemon does, even when no daemon runs.
     "tools.amf.fence_commands": {
-        "aisexec.config", "aisexec.services.ledger.fence_topology", "libais", "tools.amf",
+        "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "tools.amf",
     },
     # This command runs the alerts as the daemon does.
     "tools.aisctl.alert": {"aisexec.config", "aisexec.services", "aisexec_guard", "libais", "tools.aisctl"},
     "tools.amf.fence_test": {
-        "aisexec.services.ledger.fence_agents",
-        "aisexec.services.ledger.fence_topology",
-        "aisexec.services.programs",
+        "aisexec.services.fencing.fence_agents",
+        "aisexec.services.fencing.fence_topology",
+        "aisexec.services.base.programs",
     },
     # The importers write configuration, and need the daemon's defaults for it.
     "tools.amf.importing": {
-        "aisexec.config", "aisexec.services.amf.model", "aisexec.services.ledger.fence_agents",
-        "aisexec.services.ledger.fence_topology",
+        "aisexec.config", "aisexec.config.types.cluster", "aisexec.services.fencing.fence_agents",
+        "aisexec.services.fencing.fence_topology",
     },
     # The fixtures start daemons, and choose the one that a client connects to.
     "tools.testing": {
@@ -85,9 +85,9 @@ MAY_IMPORT: dict[str, set[str]] = {
     **{
         f"tools.aisctl.{name}": {
             "aisexec.checking", "aisexec.config", "aisexec.host.config_files", "aisexec.keygen",
-            "aisexec.net.interfaces", "aisexec.services.distribution.codec",
-            "aisexec.services.distribution.limits", "aisexec.services.distribution.messages",
-            "aisexec.services.options", "aisexec_ipc.layouts", "libais", "tools.aisctl",
+            "aisexec.net.interfaces", "aisexec.services.configuration.distribution.codec",
+            "aisexec.services.configuration.distribution.limits", "aisexec.services.configuration.distribution.messages",
+            "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "tools.aisctl",
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes")
     },
@@ -111,13 +111,13 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.net.rdma.port",
         "aisexec.net.rdma.wire",
         "aisexec.net.settings",
-        "aisexec.services.ledger.fence_agents",
-        "aisexec.services.ledger.fence_topology",
-        "aisexec.services.amf.model",
-        "aisexec.services.definitions.comparison",
-        "aisexec.services.lease_length",
-        "aisexec.services.options",
-        "aisexec.services.votequorum.options",
+        "aisexec.services.fencing.fence_agents",
+        "aisexec.services.fencing.fence_topology",
+        "aisexec.config.types.cluster",
+        "aisexec.services.configuration.definitions.comparison",
+        "aisexec.config.types.lease_length",
+        "aisexec.config.types.options",
+        "aisexec.config.types.quorum",
         "aisexec_guard.identity",
         "aisexec_ipc.votes",
         "aisexec.exit_codes",
@@ -168,8 +168,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.host": {
         "aisexec.turn._environment",
         "aisexec.journal",
-        "aisexec.services.machine",
-        "aisexec.services.programs",
+        "aisexec.services.base.machine",
+        "aisexec.services.base.programs",
         "aisexec.totem.limits",
         "aisexec.totem.types",
         "aisexec_guard.executives",
@@ -358,7 +358,7 @@ def test_pure_packages_do_no_io(module: str) -> None:
 @pytest.mark.parametrize(
     ("package", "source"),
     [
-        ("aisexec.totem", "from aisexec.services.base import Service"),
+        ("aisexec.totem", "from aisexec.services.base.service import Service"),
         ("aisexec.totem", "def f():\n    from ..services import base"),
         ("aisexec.services", "from aisexec_ipc.server.server import Server"),
         ("aisexec.net", "from aisexec import executive"),
@@ -388,9 +388,9 @@ def test_client_library_needs_only_the_standard_library(module: str) -> None:
 
 
 def test_imports_of_compiled_modules_are_seen() -> None:
-    seen = set(imported("aisexec.services._multicasts"))
+    seen = set(imported("aisexec.services.base._multicasts"))
     assert {"aisexec.totem._assembly", "aisexec_ipc._event_batch", "copy"} <= seen
-    assert "aisexec.services.cpg.joinlist" in seen
+    assert "aisexec.services.corosync.cpg.joinlist" in seen
     assert "aisexec.totem._wire" in set(imported("aisexec.totem._visit"))
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import effective
+from aisexec.config.effective import effective
 from aisexec.config.keys import configuration_keys
 from aisexec.exit_codes import ExitCode
 from aisexec.icmap import text

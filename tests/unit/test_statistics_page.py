@@ -16,7 +16,7 @@ from aisexec.loop.driver import Driver
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
 from aisexec.net.transports import create_transport
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.cmap.stats_map import CONNECTION_KEYS
+from aisexec.services.corosync.cmap.stats_map import CONNECTION_KEYS
 from aisexec_ipc._histogram import Histogram
 from tests.harness.simulated import FAST
 

@@ -17,16 +17,22 @@ from typing import Final
 import click
 
 import libais
-from aisexec.config import load
 from aisexec.config.amf.alerts import alerts_of
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import read_amf
+from aisexec.config.load import load
 from aisexec.config.problems import Problems
-from aisexec.services.alerts.commands import Destination, Origin, alert_command, destinations_of, problem_of
-from aisexec.services.alerts.messages import Event
-from aisexec.services.amf.model import Alert, EventKind
-from aisexec.services.programs import Ran
+from aisexec.config.types.cluster import Alert, EventKind
+from aisexec.services.base.programs import Ran
+from aisexec.services.failover.alerts.commands import (
+    Destination,
+    Origin,
+    alert_command,
+    destinations_of,
+    problem_of,
+)
+from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.child import INHERITED_VARIABLES
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import OUTPUT_MAX

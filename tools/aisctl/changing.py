@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aisexec.config.secrets import NOT_SHOWN, may_be_secret
-from aisexec.services.distribution.messages import Change, File, Outcome, Result, State
-from aisexec.services.options import COROSYNC_CONF
+from aisexec.config.types.options import COROSYNC_CONF
+from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 
 from . import output
 from .files_client import Files

@@ -10,12 +10,11 @@ from typing import Final
 import click
 
 from aisexec.checking import read_configuration
-from aisexec.config import Loaded
 from aisexec.config.limits import FILE_SIZE_MAX
-from aisexec.config.load import as_text, file_paths
+from aisexec.config.load import Loaded, as_text, file_paths
 from aisexec.config.paths import config_path
-from aisexec.services.distribution.messages import Outcome, Result, State
-from aisexec.services.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
+from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
+from aisexec.services.configuration.distribution.messages import Outcome, Result, State
 from libais import errors
 
 from . import output

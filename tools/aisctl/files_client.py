@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final, Never, TypeVar
 
-from aisexec.services.distribution import codec
-from aisexec.services.distribution.limits import PACKED_FILES_BYTES_MAX
-from aisexec.services.distribution.messages import SOCKET, Change, Outcome, Query, State
+from aisexec.services.configuration.distribution import codec
+from aisexec.services.configuration.distribution.limits import PACKED_FILES_BYTES_MAX
+from aisexec.services.configuration.distribution.messages import SOCKET, Change, Outcome, Query, State
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from libais._common.handle import ServiceHandle
 

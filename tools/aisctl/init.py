@@ -9,12 +9,15 @@ from typing import Final
 
 import click
 
-from aisexec.config import Effective, effective, load, this_machine
+from aisexec.config.effective import effective
+from aisexec.config.load import load
+from aisexec.config.machine import this_machine
+from aisexec.config.model import Effective
 from aisexec.config.paths import config_path
+from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.host import config_files
 from aisexec.keygen import DEFAULT_SIZE
 from aisexec.net.interfaces import interface_addresses
-from aisexec.services.options import COROSYNC_CONF
 
 from . import output
 from .new_nodes import NAME, START, NewNode, copy_commands, default_key_path, is_host, parse_node

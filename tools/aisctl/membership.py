@@ -9,7 +9,7 @@ import click
 
 from aisexec.config.editing import CorosyncFile, EditError, add_node, remove_node, value_of, without_node
 from aisexec.config.load import file_paths
-from aisexec.services.options import AMF_CONF, COROSYNC_CONF
+from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
 
 from . import output
 from .changing import Proposal, confirm_and_apply

@@ -18,10 +18,11 @@ from typing import IO, Final
 
 import click
 
-from aisexec.config import config_path, load
 from aisexec.config.amf.load import amf_path
 from aisexec.config.encoding import unreadable
 from aisexec.config.files import read_file
+from aisexec.config.load import load
+from aisexec.config.paths import config_path
 from aisexec.version import VERSION
 
 from . import output

@@ -269,7 +269,9 @@ def words(state: IntEnum) -> str:
 
 def check(file: str) -> int:
     """Validate an amf.conf at any path against the nodes of corosync.conf, as `aisexec -t` does."""
-    from aisexec.config import effective, load, this_machine
+    from aisexec.config.effective import effective
+    from aisexec.config.load import load
+    from aisexec.config.machine import this_machine
 
     path = os.path.abspath(file)
     loaded = load(environ={**os.environ, "COROSYNC_AMF_CONFIG_FILE": path})

@@ -8,9 +8,9 @@ from contextlib import suppress
 from itertools import count
 from typing import Final
 
-from aisexec.config import load
 from aisexec.config.fence_keys import fence_topology
-from aisexec.services.ledger.fence_topology import REQUEST_KEY, RequestState, Target
+from aisexec.config.load import load
+from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState, Target
 from libais import amf_admin, cmap
 from libais.errors import CsException, NotExistError
 

@@ -11,9 +11,9 @@ from contextlib import suppress
 from enum import Enum
 from typing import Final, NamedTuple
 
-from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON
-from aisexec.services.ledger.fence_topology import Device, Target, Topology
-from aisexec.services.programs import Ran, describe_exit
+from aisexec.services.base.programs import Ran, describe_exit
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
+from aisexec.services.fencing.fence_topology import Device, Target, Topology
 
 PARALLEL_MAX: Final = 8
 """The most devices that are asked at once. Each is asked about one node at a time: many allow one login."""

@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from aisexec.config import load
+from aisexec.config.load import load
 from aisexec_ipc.blackbox import BlackboxError, Record, Recording, read_recording, ring_path
 from libais import cmap
 from libais.errors import CsException, LibraryError, NotExistError, TryAgainError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from aisexec.config import load
+from aisexec.config.load import load
 
 REASONS_MAX = 20
 STOCK = "corosync"

@@ -10,7 +10,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.steps import Step
-from aisexec.services.amf.model import META, Component
+from aisexec.config.types.cluster import META, Component
 
 ACTIONS: Final = ("promote", "demote", "notify", "meta-data")
 """The actions that `timeouts` accepts."""

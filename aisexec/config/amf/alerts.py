@@ -17,7 +17,7 @@ from aisexec.config.amf.check_options import duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.problems import Problems, Where
-from aisexec.services.amf.model import Alert, EventKind
+from aisexec.config.types.cluster import Alert, EventKind
 
 DESTINATIONS_MAX: Final = 32
 """The most webhooks and commands in a file. A command counts once for each of its recipients."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from aisexec.services.amf.model import Redundancy
+from aisexec.config.types.cluster import Redundancy
 
 CATEGORIES: Final = ("sa_aware", "local", "proxy", "proxied")
 CAPABILITIES: Final = (

@@ -11,7 +11,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node as ListedNode
 from aisexec.config.problems import Problems, Where
-from aisexec.services.amf.model import Alert, Cluster, Group, Instance, Node, NodeCheck, Unit
+from aisexec.config.types.cluster import Alert, Cluster, Group, Instance, Node, NodeCheck, Unit
 
 MANY: Final = 64
 """The number of assignments allowed for a component whose capability model sets no limit."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Item
-from aisexec.services.amf.model import CheckOptions, Component
+from aisexec.config.types.cluster import CheckOptions, Component
 
 STEP_KEYS: Final = ("fall", "rise", "check_timeout", "check_user")
 AGENT_KEYS: Final = ("fall", "rise", "check_timeout")

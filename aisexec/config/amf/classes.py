@@ -24,7 +24,7 @@ from aisexec.config.amf.attributes import (
 from aisexec.config.amf.building import Builder, capability, suggest
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.problems import Where
-from aisexec.services.amf.model import (
+from aisexec.config.types.cluster import (
     ALL,
     COMPONENT_RESTARTS,
     REPAIRS,

@@ -15,7 +15,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.identity import identity
 from aisexec.config.amf.standby import REPLICAS
 from aisexec.config.amf.steps import STOP_COMMAND, Step
-from aisexec.services.amf.model import DEFAULT_TIMES, OCF_ROOT, Check, Component, Kind, Recovery, Times
+from aisexec.config.types.cluster import DEFAULT_TIMES, OCF_ROOT, Check, Component, Kind, Recovery, Times
 
 KILL_UNIT: Final = """\
 systemctl stop --no-block "$0"

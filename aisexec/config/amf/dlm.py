@@ -8,7 +8,7 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Quorum
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
-from aisexec.services.amf.model import Cluster
+from aisexec.config.types.cluster import Cluster
 
 SEE_MANUAL = "see docs/operating/gfs2.md"
 

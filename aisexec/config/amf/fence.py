@@ -11,8 +11,8 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, nearest
-from aisexec.services.ledger.fence_agents import SECRET_OPTION, read_agent, split_options
-from aisexec.services.ledger.fence_topology import (
+from aisexec.services.fencing.fence_agents import SECRET_OPTION, read_agent, split_options
+from aisexec.services.fencing.fence_topology import (
     DEFAULT_DEVICE,
     Device,
     Target,

@@ -7,7 +7,7 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder, capability
 from aisexec.config.amf.grammar import Block
-from aisexec.services.amf.model import (
+from aisexec.config.types.cluster import (
     Check,
     Component,
     Group,

@@ -10,7 +10,7 @@ from aisexec.config.amf.check_options import duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.local_checks import check_command
-from aisexec.services.amf.model import HOOK_TIMEOUT, Hook, LocalState
+from aisexec.config.types.cluster import HOOK_TIMEOUT, Hook, LocalState
 
 HOOKS: Final[Mapping[str, LocalState | None]] = {
     **{f"on_{state.value}": state for state in LocalState},

@@ -11,7 +11,7 @@ from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
-from aisexec.services.amf.model import NOTHING, Cluster
+from aisexec.config.types.cluster import NOTHING, Cluster
 
 PATH_VARIABLES = ("COROSYNC_AMF_CONFIG_FILE", "OPENAIS_AMF_CONFIG_FILE")
 OLD_PATH = "/etc/ais/amf.conf"

@@ -7,7 +7,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
 from aisexec.config.amf.steps import Step
-from aisexec.services.amf.model import META, Component, Kind
+from aisexec.config.types.cluster import META, Component, Kind
 
 
 def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:

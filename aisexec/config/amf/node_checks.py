@@ -10,7 +10,7 @@ from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.check_options import count, duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
-from aisexec.services.amf.model import LINK_CHECK, NodeCheck
+from aisexec.config.types.cluster import LINK_CHECK, NodeCheck
 
 NODE_CHECKS_MAX: Final = 256
 """The most `node_check` blocks in a file."""

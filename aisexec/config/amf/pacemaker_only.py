@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.storage import agent_type
-from aisexec.services.amf.model import Component
+from aisexec.config.types.cluster import Component
 
 AGENTS: Final[Mapping[str, str]] = {
     "drbd-attr": "searches Pacemaker's CIB with cibadmin",

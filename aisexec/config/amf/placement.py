@@ -10,7 +10,7 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder, looks_like_time
 from aisexec.config.amf.grammar import Item
-from aisexec.services.amf.model import Group
+from aisexec.config.types.cluster import Group
 
 SEPARATIONS: Final = ("apart", "prefer_apart")
 PLACEMENT_KEYS: Final = (*SEPARATIONS, "optional", "failback", "enabled")

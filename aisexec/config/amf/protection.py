@@ -9,7 +9,7 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Quorum
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
-from aisexec.services.amf.model import Cluster, Kind
+from aisexec.config.types.cluster import Cluster, Kind
 
 
 def _has_watchdog(root: Values) -> bool:

@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.placement import SEPARATIONS, separate
-from aisexec.services.amf.model import ALL, Group
+from aisexec.config.types.cluster import ALL, Group
 
 MEMBERS: Final = {"with": "beside", "after": "needs"}
 """The field of Group that each keyword sets."""

@@ -20,7 +20,7 @@ from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, with_place
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.config.problems import Where
-from aisexec.services.amf.model import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
+from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", *PLACEMENT_KEYS, *HOOK_KEYS,

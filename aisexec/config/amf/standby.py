@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Block, Item
-from aisexec.services.amf.model import Component, Kind
+from aisexec.config.types.cluster import Component, Kind
 
 EVERY: Final = ("all", "yes", "true")
 

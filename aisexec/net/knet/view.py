@@ -21,7 +21,7 @@ OWN = {"enabled": 1, "connected": 1, "mtu": OWN_MTU, **dict.fromkeys(map("latenc
 
 
 class LinkView(NamedTuple):
-    """The status of one link to one node; see aisexec.services.links."""
+    """The status of one link to one node; see aisexec.services.base.links."""
 
     number: int
     connected: bool
@@ -31,7 +31,7 @@ class LinkView(NamedTuple):
 
 
 class KnetLinks:
-    """The knet implementation of aisexec.services.links.Links, which documents the methods."""
+    """The knet implementation of aisexec.services.base.links.Links, which documents the methods."""
 
     def __init__(self, core: Callable[[], Core], clock: Callable[[], float]) -> None:
         """`core` returns the transport's current core."""

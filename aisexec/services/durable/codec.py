@@ -6,9 +6,9 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Final, NamedTuple
 
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
 

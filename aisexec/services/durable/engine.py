@@ -17,8 +17,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, cast
 
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
-from aisexec.services.base import Context, Message, Service
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
@@ -28,8 +30,6 @@ from aisexec.services.durable.writer import Writer
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import UNLISTED, Claim, Use
 from aisexec.services.ledger.voters import current_voters
-from aisexec.services.messages import EXEC_HEADER
-from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, OTHERS, format_nodes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import ClassVar, Final
 
-from aisexec.services.base import Context
+from aisexec.services.base.service import Context
 from aisexec.services.durable.engine import Durable
 
 UNDECIDED: Final = 2**63

@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import DropSegments, Step
-from aisexec.services.base import Context
+from aisexec.services.base.service import Context
 from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.messages import DiskProgress
 from aisexec.services.durable.owner import IncompleteError, Owner

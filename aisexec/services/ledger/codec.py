@@ -8,7 +8,8 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any, Final
 
-from aisexec.services.base import AnomalyError
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.service import AnomalyError
 from aisexec.services.ledger.messages import (
     SERVICE,
     Absence,
@@ -28,7 +29,6 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.voters import VoterSet
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 
 FILE_FORMAT: Final = 1
 

@@ -7,9 +7,9 @@ from math import inf
 from typing import Final
 
 from aisexec.icmap import text, u32
+from aisexec.services.fencing.fence_topology import Target
+from aisexec.services.fencing.fencer import FencePolicy
 from aisexec.services.ledger.explanations import Explanations
-from aisexec.services.ledger.fence_topology import Target
-from aisexec.services.ledger.fencing import FencePolicy
 from aisexec.services.ledger.messages import (
     UNLISTED,
     Claim,

@@ -7,13 +7,25 @@ from functools import partial
 from math import ceil, inf
 from typing import ClassVar, Final
 
+from aisexec.config.types.lease_length import STOPPING
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change
-from aisexec.services.base import Context, Message, Service
-from aisexec.services.lease import configured_lease
-from aisexec.services.lease_length import STOPPING
+from aisexec.services.base.lease import configured_lease
+from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.base.service import Context, Message, Service
+from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
+from aisexec.services.corosync.votequorum.counting import (
+    FORCED_RING_KEY,
+    LOWERED_QUORUM_KEY,
+    NO_MAJORITY_KEY,
+    VOTES_PREFIX,
+)
+from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
+from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.power_status import PowerStatus
+from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger import codec, failed_stops
 from aisexec.services.ledger.codec import Function
-from aisexec.services.ledger.fencing import Fencing
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import (
     UNLISTED,
@@ -32,7 +44,6 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
-from aisexec.services.ledger.power_status import PowerStatus
 from aisexec.services.ledger.state import TAKEOVER_KEYS, Phase
 from aisexec.services.ledger.succession import has_unchangeable_voters, is_successor, may_have_rival
 from aisexec.services.ledger.term import (
@@ -43,18 +54,7 @@ from aisexec.services.ledger.term import (
     suspected_by_witnesses,
     with_current_tables,
 )
-from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import VoterSet, most_cautious, voters
-from aisexec.services.options import ExecutiveOptions
-from aisexec.services.programs import ProgramEvent
-from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import (
-    FORCED_RING_KEY,
-    LOWERED_QUORUM_KEY,
-    NO_MAJORITY_KEY,
-    VOTES_PREFIX,
-)
-from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 RELOADING_KEY: Final = "config.reload_in_progress"

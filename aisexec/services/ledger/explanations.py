@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Set
 
-from aisexec.services.lease_length import takeover_time
+from aisexec.config.types.lease_length import takeover_time
+from aisexec.services.corosync.quorum import Forecast
+from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
 from aisexec.services.ledger import failed_stops
 from aisexec.services.ledger.messages import (
     UNLISTED,
@@ -12,8 +14,6 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.release import ReleaseRules
-from aisexec.services.quorum import Forecast
-from aisexec.services.votequorum.device import MASTER_WINS_KEY
 from aisexec_ipc.health import Release
 
 

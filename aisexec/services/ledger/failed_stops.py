@@ -7,8 +7,8 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from aisexec.services.base import Context
-from aisexec.services.ledger.fencing import Fencing
+from aisexec.services.base.service import Context
+from aisexec.services.fencing.fencer import Fencing
 from aisexec.services.ledger.voters import VoterSet
 from aisexec_ipc.votes import votes_needed
 

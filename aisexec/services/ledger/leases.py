@@ -11,8 +11,9 @@ from collections.abc import Callable, Mapping, Set
 from functools import reduce
 from typing import Final
 
-from aisexec.services.base import Context
-from aisexec.services.lease_length import UNCONFIRMED_MAX_MS
+from aisexec.config.types.lease_length import UNCONFIRMED_MAX_MS
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.agreed_voters import AgreedVoters
 from aisexec.services.ledger.messages import (
@@ -25,7 +26,6 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.voters import VoterSet, voters
-from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR
 
 LEDGER_FILE: Final = "ledger"

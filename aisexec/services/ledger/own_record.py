@@ -6,7 +6,7 @@ from collections.abc import Set
 from math import ceil
 from typing import Final
 
-from aisexec.services.lease import configured_lease
+from aisexec.services.base.lease import configured_lease
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.control import Control
 from aisexec.services.ledger.messages import (

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from aisexec.icmap import text
-from aisexec.services.base import Context
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.ledger.messages import Policy
-from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_WARNING
 
 POLICY_WARNING_KEY: Final = "runtime.aisexec.fence_policy_warning"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Set
 from math import inf
 
-from aisexec.services.lease_length import with_drift
+from aisexec.config.types.lease_length import with_drift
 from aisexec.services.ledger import failed_stops
 from aisexec.services.ledger.messages import (
     UNLISTED,

@@ -7,9 +7,13 @@ from enum import Enum, auto
 from math import inf
 from typing import ClassVar, Final
 
-from aisexec.services.base import Context, Service
+from aisexec.services.base.service import Context, Service
+from aisexec.services.base.timers import Alarm
+from aisexec.services.corosync.votequorum.counting import LOWERED_QUORUM_KEY
+from aisexec.services.fencing.fencer import FencePolicy, Fencing
+from aisexec.services.fencing.power_status import PowerStatus
+from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger import codec, failed_stops
-from aisexec.services.ledger.fencing import FencePolicy, Fencing
 from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.memory import Memory
 from aisexec.services.ledger.messages import (
@@ -23,16 +27,12 @@ from aisexec.services.ledger.messages import (
     Use,
 )
 from aisexec.services.ledger.policy import PolicyWarning
-from aisexec.services.ledger.power_status import PowerStatus
 from aisexec.services.ledger.term import (
     Term,
     wait_ms,
 )
 from aisexec.services.ledger.tie import Tie, wins_tie
-from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.services.ledger.voters import is_two_node_set, most_cautious, voters
-from aisexec.services.timers import Alarm
-from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY
 
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
 

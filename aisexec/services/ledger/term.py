@@ -12,7 +12,7 @@ from enum import IntEnum
 from functools import reduce
 from typing import Final
 
-from aisexec.services.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
+from aisexec.config.types.lease_length import UNCONFIRMED_MAX_MS, takeover_time, with_drift
 from aisexec.services.ledger.codec import MILLISECONDS_MAX
 from aisexec.services.ledger.messages import (
     LEVEL,

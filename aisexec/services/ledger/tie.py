@@ -12,11 +12,11 @@ import zlib
 from collections.abc import Mapping, Set
 from typing import Final
 
-from aisexec.services.base import Context
+from aisexec.services.base.service import Context
+from aisexec.services.corosync.votequorum.counting import NO_MAJORITY_KEY
+from aisexec.services.corosync.votequorum.state import signed
 from aisexec.services.ledger.messages import Hello
 from aisexec.services.ledger.voters import voters
-from aisexec.services.votequorum.counting import NO_MAJORITY_KEY
-from aisexec.services.votequorum.state import signed
 from aisexec_ipc.votes import TieBreaker, first_of_list
 
 NOBODY: Final = 0

@@ -6,12 +6,12 @@ import zlib
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 
-from aisexec.services.base import Context
-from aisexec.services.votequorum.config import TWO_NODE_KEY
-from aisexec.services.votequorum.counting import LOWERED_QUORUM_KEY, VOTES_PREFIX
-from aisexec.services.votequorum.device import MASTER_WINS_KEY
-from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.services.votequorum.state import QDEVICE
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.services.base.service import Context
+from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
+from aisexec.services.corosync.votequorum.counting import LOWERED_QUORUM_KEY, VOTES_PREFIX
+from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
+from aisexec.services.corosync.votequorum.state import QDEVICE
 from aisexec_ipc.votes import is_two_node
 
 

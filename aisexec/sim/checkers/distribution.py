@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from aisexec.services.distribution.messages import Result
+from aisexec.services.configuration.distribution.messages import Result
 from aisexec.sim.cluster.node import Node
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import permutations
 from typing import NamedTuple
 
-from aisexec.services.lease_length import STOPPING
+from aisexec.config.types.lease_length import STOPPING
 from aisexec.sim.cluster.history import History, Record, Violation
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from aisexec.services.programs import Command
+from aisexec.services.base.programs import Command
 
 RESOURCES: Final = "/resource.d/"
 """A substring of the path of every agent."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from aisexec.services.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
+from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.totem.settings import Settings
 
 Interpret = Callable[[ExecutiveOptions, Mapping[str, str]], ExecutiveOptions]

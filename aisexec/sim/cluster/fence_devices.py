@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol
 
-from aisexec.services.amf.model import Node as Named
-from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, UNFENCING, read_agent
-from aisexec.services.programs import Command
+from aisexec.config.types.cluster import Node as Named
+from aisexec.services.base.programs import Command
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING, read_agent
 from aisexec.sim.cluster.machine import host_name
 
 HANGS: Final = float("inf")

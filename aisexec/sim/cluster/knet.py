@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.net.knet.core import Burst, Core
 from aisexec.net.knet.settings import Crypto, KnetSettings, LinkMode, LinkSettings
 from aisexec.net.knet.view import KnetLinks
-from aisexec.services.options import ExecutiveOptions
 from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import Node
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.journal.steps import Stored
-from aisexec.services.machine import NoMachine, Watchdog
+from aisexec.services.base.machine import NoMachine, Watchdog
 from aisexec.sim.cluster.disk import Disk
 
 EPOCH = 1_700_000_000

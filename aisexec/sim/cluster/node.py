@@ -10,16 +10,16 @@ from math import inf
 from typing import cast
 
 from aisexec import icmap
+from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
 from aisexec.diagnostics._timing import Timing
 from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
+from aisexec.services.base.links import Links
+from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.durable.engine import Durable
-from aisexec.services.links import Links
-from aisexec.services.options import ConfigResult, FileTask, Reconfiguration
-from aisexec.services.programs import ProgramEvent
-from aisexec.services.reload import Reload
-from aisexec.services.watchdog.engine import SELF_FENCE_KEY
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec.sim.cluster.clients import Clients

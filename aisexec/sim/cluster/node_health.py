@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from aisexec.services.amf.drivers.systemd import SHOW_LOAD_STATE
-from aisexec.services.programs import Watched
+from aisexec.services.base.programs import Watched
+from aisexec.services.failover.amf.drivers.systemd import SHOW_LOAD_STATE
 
 CHECK_PREFIX: Final = "node_check="
 NOT_INSTALLED: Final = 5

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import Final
 
-from aisexec.services.programs import Command, Notification, Ran
+from aisexec.services.base.programs import Command, Notification, Ran
 
 NOTIFIER_COMPONENTS: Final = ("alert=", "hook=")
 

@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Set
 from typing import Final, Protocol
 
-from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
-from aisexec.services.amf.model import START_UNIT
-from aisexec.services.ledger.fence_agents import UNFENCING
-from aisexec.services.programs import (
+from aisexec.config.types.cluster import START_UNIT
+from aisexec.services.base.programs import (
     DECLARED_TIMEOUT,
     UNKNOWN_STATUS,
     Addressed,
@@ -30,6 +28,8 @@ from aisexec.services.programs import (
     Stopped,
     Watched,
 )
+from aisexec.services.failover.amf.drivers.systemd import UNIT_NOT_RUNNING
+from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec.sim.cluster.agents import SimulatedAgents, is_agent_action
 from aisexec.sim.cluster.fence_devices import FENCE_COMPONENTS, Action, FenceDevices
 from aisexec.sim.cluster.freezer import SimulatedFreezer

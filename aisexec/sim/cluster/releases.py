@@ -8,11 +8,11 @@ from typing import ClassVar, Final
 from unittest.mock import patch
 
 from aisexec.services import registry
-from aisexec.services.base import Context, Message, Service
-from aisexec.services.definitions.engine import Definitions
-from aisexec.services.evs.engine import Evs
-from aisexec.services.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
-from aisexec.services.reload import Reload
+from aisexec.services.base.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
+from aisexec.services.base.service import Context, Message, Service
+from aisexec.services.configuration.definitions.engine import Definitions
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.data.evs.engine import Evs
 from aisexec.sim.cluster.watched import WatchedExecutive
 
 COROSYNC_SERVICES: Final = range(8)

@@ -10,11 +10,11 @@ from dataclasses import dataclass, fields, replace
 from itertools import takewhile
 from typing import Any
 
+from aisexec.config.types.lease_length import lease_length, takeover_time
+from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.lease_length import lease_length, takeover_time
-from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
-from aisexec.services.watchdog.engine import RESET_FACTOR, SELF_FENCE_KEY, TIMEOUT
+from aisexec.services.corosync.watchdog.engine import RESET_FACTOR, SELF_FENCE_KEY, TIMEOUT
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster._agenda import TooManyEventsError
 from aisexec.sim.cluster.arbiter import Arbiter

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aisexec.limits import PROCESSES_MAX
 from aisexec.node.executive import Executive
-from aisexec.services.cpg.engine import Cpg
+from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.totem.limits import (
     ANOMALY_SENDERS_MAX,
     ASSEMBLY_SIZE_MAX,

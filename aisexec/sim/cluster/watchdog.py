@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from aisexec.services.watchdog.engine import SELF_FENCE_INTERVAL
+from aisexec.services.corosync.watchdog.engine import SELF_FENCE_INTERVAL
 
 OVERDUE: Final = 1.5 * SELF_FENCE_INTERVAL
 """Seconds after a keepalive by which a daemon that feeds the device has sent the next one."""

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from aisexec.config.types.options import Reconfiguration
 from aisexec.node.effects import Event
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.amf.engine import Amf
-from aisexec.services.definitions.engine import Definitions
+from aisexec.services.base.links import Links
+from aisexec.services.configuration.definitions.engine import Definitions
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.links import Links
-from aisexec.services.options import Reconfiguration
-from aisexec.services.quorum import Quorum
-from aisexec.services.reload import Reload
 from aisexec.sim.cluster.history import (
     Cancelled,
     Delivered,

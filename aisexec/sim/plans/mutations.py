@@ -13,13 +13,13 @@ from typing import Any
 from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
-from aisexec.services import newest_quorum
-from aisexec.services.amf.cluster.supervisor import Supervisor
-from aisexec.services.amf.engine import Amf
-from aisexec.services.cpg import engine as cpg
-from aisexec.services.exchange import Exchange
-from aisexec.services.votequorum import counting as votequorum_counting
-from aisexec.services.votequorum import state as votequorum_state
+from aisexec.services.base import newest_quorum
+from aisexec.services.base.exchange import Exchange
+from aisexec.services.corosync.cpg import engine as cpg
+from aisexec.services.corosync.votequorum import counting as votequorum_counting
+from aisexec.services.corosync.votequorum import state as votequorum_state
+from aisexec.services.failover.amf.cluster.supervisor import Supervisor
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.plans.ledger_faults import never_blind
 from aisexec.sim.plans.mutation import Mutations, Patches

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from aisexec.services.lease_length import STOPPING, lease_length
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.sim.plans.plan import Plan
 from aisexec.sim.plans.step import Step
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from aisexec.services.lease_length import STOPPING, lease_length
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec.sim.plans.step import Step
 

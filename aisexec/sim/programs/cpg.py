@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import ClassVar, NamedTuple
 
-from aisexec.services.messages import CPG_MCAST
+from aisexec.services.base.messages import CPG_MCAST
 from aisexec.sim.cluster.history import (
     Incarnation,
     ProgramDelivered,

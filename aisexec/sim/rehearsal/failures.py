@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple, cast
 
-from aisexec.services.amf.model import Kind as ComponentKind
+from aisexec.config.types.cluster import Kind as ComponentKind
 from aisexec.sim.plans.step import Step
 from aisexec.sim.rehearsal.fixture import RehearsedCluster
 from aisexec.sim.rehearsal.model import BOARDS, ClusterModel

@@ -6,12 +6,12 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import Enum
 from typing import Final, cast
 
-from aisexec.services.amf.admin.why import why
-from aisexec.services.amf.engine import Amf
-from aisexec.services.amf.model import Cluster, Group, Kind, Unit
-from aisexec.services.amf.names import EntityRef
-from aisexec.services.ledger.fence_agents import UNFENCING
-from aisexec.services.quorum import Quorum
+from aisexec.config.types.cluster import Cluster, Group, Kind, Unit
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.failover.amf.admin.why import why
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec.sim.cluster.history import Delivered, Notified, Record
 from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import Node

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Protocol
 
-from aisexec.services.amf.drivers.ocf import NOT_RUNNING
-from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
-from aisexec.services.amf.model import Component, Kind
-from aisexec.services.ledger.fence_agents import IS_OFF, IS_ON, UNFENCING
-from aisexec.services.programs import Command, Mount, Mounted, Ran, Started, Stopped
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.services.base.programs import Command, Mount, Mounted, Ran, Started, Stopped
+from aisexec.services.failover.amf.drivers.ocf import NOT_RUNNING
+from aisexec.services.failover.amf.drivers.systemd import UNIT_NOT_RUNNING
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING
 from aisexec.sim.cluster.fence_devices import FAILED, FENCE_COMPONENTS, Action
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.programs import KILLED, REACTION, SimulatedPrograms

@@ -15,9 +15,10 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Final, TextIO
 
-from aisexec.config import check_report, config_path
 from aisexec.config.amf.load import amf_path
+from aisexec.config.explain import check_report
 from aisexec.config.files import read_file
+from aisexec.config.paths import config_path
 from aisexec.sim.main import begin_worker, interrupts_blocked
 from aisexec.sim.rehearsal.arguments import durations, switches
 from aisexec.sim.rehearsal.files import DUMMY_AMF, File, Files

@@ -8,19 +8,21 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from aisexec.config import Effective, Loaded, Machine, effective
 from aisexec.config.amf.grammar import parse as parse_amf
 from aisexec.config.checks import check_sections, check_values
+from aisexec.config.effective import effective
 from aisexec.config.executive import executive_options
 from aisexec.config.grammar import parse
 from aisexec.config.keys import configuration_keys
-from aisexec.config.machine import IFF_UP
+from aisexec.config.load import Loaded
+from aisexec.config.machine import IFF_UP, Machine
+from aisexec.config.model import Effective
 from aisexec.config.problems import Problems
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values, validate
+from aisexec.config.types.cluster import Cluster, Group, Kind
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.uidgid import UidGid
-from aisexec.services.amf.model import Cluster, Group, Kind
-from aisexec.services.options import ExecutiveOptions
 from aisexec.sim.rehearsal.files import Files
 from aisexec.sim.rehearsal.relations import related
 from aisexec.totem.settings import Settings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from aisexec.services.votequorum.options import DeviceOptions
+from aisexec.config.types.quorum import DeviceOptions
 from aisexec.sim.cluster.arbiter import Arbiter
 
 HEARTBEAT: Final = 0.8

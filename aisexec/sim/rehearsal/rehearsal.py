@@ -9,7 +9,7 @@ from itertools import combinations
 from statistics import median
 from typing import Final, NamedTuple
 
-from aisexec.config import Loaded
+from aisexec.config.load import Loaded
 from aisexec.sim.rehearsal.edits import edited
 from aisexec.sim.rehearsal.failures import KINDS, Failure, single
 from aisexec.sim.rehearsal.findings import Finding, Problem, Remedy, TestedRemedy, found, merged, problems

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from aisexec.services.amf.model import Cluster, Component, Group
+from aisexec.config.types.cluster import Cluster, Component, Group
 
 
 def related(cluster: Cluster, groups: Sequence[Group]) -> tuple[tuple[str, str], ...]:

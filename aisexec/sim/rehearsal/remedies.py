@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from aisexec.config import Loaded
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.grammar import Section
+from aisexec.config.load import Loaded
 from aisexec.config.schema import Values
 from aisexec.sim.rehearsal.edits import Edit, indentation, last_line
 from aisexec.sim.rehearsal.failures import SLOW_START

@@ -6,8 +6,8 @@ import random
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from aisexec.services.amf.drivers.ocf import STOP_TIMEOUT
-from aisexec.services.amf.model import Kind
+from aisexec.config.types.cluster import Kind
+from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
 from aisexec.sim.cluster.run import Result
 from aisexec.sim.plans.plan import Plan
 from aisexec.sim.rehearsal.failures import KINDS, Failure, step_of

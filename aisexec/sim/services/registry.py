@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.services import registry
-from aisexec.services.messages import EXEC_HEADER
+from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.sim.programs.cpg import CpgProgram
 from aisexec.sim.programs.device import QuorumDevice
 from aisexec.sim.programs.program import Program

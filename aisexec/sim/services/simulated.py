@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Value
-from aisexec.services.options import ExecutiveOptions
 from aisexec.sim.cluster.history import History
 from aisexec.sim.plans.mutation import Mutation
 from aisexec.sim.plans.step import Step, Times, Worker

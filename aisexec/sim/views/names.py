@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from aisexec.services.cpg.joinlist import MCAST, PARTIAL_MCAST, SERVICE
-from aisexec.services.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.corosync.cpg.joinlist import MCAST, PARTIAL_MCAST, SERVICE
 from aisexec.sim.cluster.history import History, ProgramSent, Submitted
 
 RANGES_SHOWN = 6

@@ -11,8 +11,12 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry, snapshot
-from aisexec.services.amf.messages import (
+from aisexec.config.types.cluster import Cluster
+from aisexec.services.base.exchange import STATE_HEAD, Origin, State, pack_state
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.programs import Clean, Ended, Ran, Started, Stopped
+from aisexec.services.failover.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry, snapshot
+from aisexec.services.failover.amf.messages import (
     SERVICE,
     AdminCommand,
     AdminState,
@@ -29,12 +33,8 @@ from aisexec.services.amf.messages import (
     RenewLease,
     UnitFailed,
 )
-from aisexec.services.amf.model import Cluster
-from aisexec.services.amf.names import EntityRef
-from aisexec.services.amf.table.state import Table
-from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.messages import EXEC_HEADER, exec_id
-from aisexec.services.programs import Clean, Ended, Ran, Started, Stopped
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Entity, Operation

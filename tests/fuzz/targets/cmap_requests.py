@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX, CMAP_TRACKS_PER_CLIENT_MAX
-from aisexec.services.cmap.engine import Cmap
+from aisexec.services.corosync.cmap.engine import Cmap
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layouts import cmap
 from aisexec_ipc.layouts.cmap import CmapRequest, TrackEvent, ValueType

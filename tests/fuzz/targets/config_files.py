@@ -13,11 +13,13 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aisexec.config import Effective, effective, load
+from aisexec.config.effective import effective
 from aisexec.config.explain import check_report, explain
 from aisexec.config.keyfile import read_key
 from aisexec.config.limits import NODES_MAX, SYNTAX_ERRORS_MAX
+from aisexec.config.load import load
 from aisexec.config.machine import directory_problem
+from aisexec.config.model import Effective
 from aisexec.config.schema import keys
 from tests.fuzz.hostile import HOSTILE
 from tests.fuzz.records import STEPS_MAX, Step, join, steps

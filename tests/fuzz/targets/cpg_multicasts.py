@@ -7,10 +7,8 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from aisexec.services._multicasts import Multicasts
-from aisexec.services.base import AnomalyError
-from aisexec.services.cpg.joinlist import MCAST, SERVICE, exec_name
-from aisexec.services.messages import (
+from aisexec.services.base._multicasts import Multicasts
+from aisexec.services.base.messages import (
     CPG_MCAST,
     GROUP_SERVICES,
     CpgMcast,
@@ -19,6 +17,8 @@ from aisexec.services.messages import (
     Source,
     exec_id,
 )
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.corosync.cpg.joinlist import MCAST, SERVICE, exec_name
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec_ipc._event_batch import EventBatch

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services.evt import codec, messages
-from aisexec.services.evt.codec import Function
-from aisexec.services.evt.engine import Evt
-from aisexec.services.evt.messages import ChannelKey, Copy, KnownChannel
-from aisexec.services.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.data.evt import codec, messages
+from aisexec.services.data.evt.codec import Function
+from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.evt.messages import ChannelKey, Copy, KnownChannel
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtEvent, EvtNotice, EvtRequest
@@ -21,7 +21,7 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from tests.fuzz.executive import LibraryModel, Stage, header_of
 from tests.fuzz.records import Step, join, mutation_of
 from tests.fuzz.session import DISCONNECT, MESSAGE, PROPER, RING, TIME, Session
-from tests.unit.services.evt import support as calls
+from tests.unit.services.data.evt import support as calls
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services import messages
-from aisexec.services.cpg.joinlist import PROCLEAVE
-from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
+from aisexec.services.base import messages
+from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
+from aisexec.services.corosync.cpg.joinlist import PROCLEAVE
 from aisexec.totem.wire import RING_ID
 from aisexec_ipc.layout import Layout
 from tests.fuzz import captured

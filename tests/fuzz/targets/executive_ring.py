@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.messages import GROUP_SERVICES, GROUP_SYNC
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.base.messages import GROUP_SERVICES, GROUP_SYNC
 from aisexec.totem import wire
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec.totem.types import RingId

@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from aisexec.limits import ITERATIONS_PER_CLIENT_MAX
-from aisexec.services.cpg.engine import Cpg
+from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from aisexec.services.kv.validation import validate
+from aisexec.services.data.kv.validation import validate
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Reader, pack_request
 from aisexec_ipc.layouts.calls import BadMessageError

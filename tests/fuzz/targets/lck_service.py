@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.lck import codec, messages
-from aisexec.services.lck.codec import Function, encode, pack_entry
-from aisexec.services.lck.engine import Lck
-from aisexec.services.lck.messages import SERVICE, Entry
-from aisexec.services.lck.table import Lock, Owner
+from aisexec.services.base.exchange import STATE_HEAD, Origin, State, pack_state
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.serials import Key
+from aisexec.services.data.lck import codec, messages
+from aisexec.services.data.lck.codec import Function, encode, pack_entry
+from aisexec.services.data.lck.engine import Lck
+from aisexec.services.data.lck.messages import SERVICE, Entry
+from aisexec.services.data.lck.table import Lock, Owner
 from aisexec.services.ledger.messages import Claim
-from aisexec.services.messages import EXEC_HEADER, exec_id
-from aisexec.services.serials import Key
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest

@@ -8,16 +8,16 @@ from enum import IntEnum
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services.exchange import STATE_HEAD, Origin, pack_state
-from aisexec.services.messages import EXEC_HEADER, exec_id
-from aisexec.services.msg import codec, messages
-from aisexec.services.msg.codec import ENTRY, MSG_CONTENT, MSG_CONTENTS, Function
-from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.messages import SERVICE
-from aisexec.services.msg.snapshot import snapshot
-from aisexec.services.msg.table import AwaitedReply, Table
-from aisexec.services.msg.work import messages as jobs
-from aisexec.services.serials import Key
+from aisexec.services.base.exchange import STATE_HEAD, Origin, pack_state
+from aisexec.services.base.messages import EXEC_HEADER, exec_id
+from aisexec.services.base.serials import Key
+from aisexec.services.data.msg import codec, messages
+from aisexec.services.data.msg.codec import ENTRY, MSG_CONTENT, MSG_CONTENTS, Function
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.data.msg.messages import SERVICE
+from aisexec.services.data.msg.snapshot import snapshot
+from aisexec.services.data.msg.table import AwaitedReply, Table
+from aisexec.services.data.msg.work import messages as jobs
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import msg, msg_work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds

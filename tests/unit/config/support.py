@@ -6,7 +6,10 @@ import ipaddress
 from pathlib import Path
 from typing import NamedTuple
 
-from aisexec.config import Effective, Loaded, Machine, effective, load
+from aisexec.config.effective import effective
+from aisexec.config.load import Loaded, load
+from aisexec.config.machine import Machine
+from aisexec.config.model import Effective
 from aisexec.config.resolver import IPAddress, numeric_address
 
 

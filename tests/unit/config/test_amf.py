@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import explain
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import amf_path
+from aisexec.config.explain import explain
 from aisexec.config.problems import Problems
-from aisexec.services.amf.model import ALL, Cluster, Kind, Redundancy
+from aisexec.config.types.cluster import ALL, Cluster, Kind, Redundancy
 from tests.unit.config.support import configure, derived, messages, nodelist
 
 NODES = nodelist(

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import effective
 from aisexec.config.drbd import pacemaker_handler
-from aisexec.services.amf.drivers.ocf import action_timeout, with_agent_timeouts
-from aisexec.services.amf.drivers.replicas import clone_variables
-from aisexec.services.amf.model import META, Kind
+from aisexec.config.effective import effective
+from aisexec.config.types.cluster import META, Kind
+from aisexec.services.failover.amf.drivers.ocf import action_timeout, with_agent_timeouts
+from aisexec.services.failover.amf.drivers.replicas import clone_variables
 from tests.unit.config.support import configure, machine
 from tests.unit.config.test_amf import NODES, QUORUM, cluster, wrong
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import effective
+from aisexec.config.effective import effective
 from aisexec.config.machine import describe_resource
-from aisexec.services.amf.drivers.ocf import describe_result, with_agent_timeouts
-from aisexec.services.programs import Ran
+from aisexec.services.base.programs import Ran
+from aisexec.services.failover.amf.drivers.ocf import describe_result, with_agent_timeouts
 from tests.unit.config.support import configure, machine
 from tests.unit.config.test_amf import NODES, QUORUM, cluster, wrong
 

@@ -9,9 +9,9 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState
 from aisexec.host.config_files import install
-from aisexec.services.amf.model import Alert, EventKind, Hook, LocalState
-from aisexec.services.definitions.document import document_of, unpack_document
+from aisexec.services.configuration.definitions.document import document_of, unpack_document
 from tests.harness.failover import described
 
 WEB = "service web {\n run = /bin/web\n%s}\n"

@@ -8,8 +8,8 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.amf.model import CheckOptions
-from aisexec.services.definitions.document import document_of, unpack_document
+from aisexec.config.types.cluster import CheckOptions
+from aisexec.services.configuration.definitions.document import document_of, unpack_document
 
 
 def build(text):

@@ -8,7 +8,7 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.definitions.document import document_of, unpack_document
+from aisexec.services.configuration.definitions.document import document_of, unpack_document
 
 NODES = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
 

@@ -11,7 +11,7 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.machine import device_problem, mounted_at_boot, started_at_boot, unit_problem
 from aisexec.config.problems import Problems
-from aisexec.services.amf.model import Component, Kind, Recovery
+from aisexec.config.types.cluster import Component, Kind, Recovery
 from tests.unit.config.test_amf import cluster, wrong
 
 RELEASED = """

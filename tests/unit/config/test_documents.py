@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import load
+from aisexec.config.load import load
 from tests.harness.pages import Block, blocks
 from tests.unit.config.support import LO, Address, address, all_messages, machine
 

@@ -9,7 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aisexec.config import check_report, effective, explain, load
+from aisexec.config.effective import effective
+from aisexec.config.explain import check_report, explain
+from aisexec.config.load import load
 from aisexec.config.model import Destinations
 from aisexec.config.network import cluster_mcast_address, match_interface
 from aisexec.config.nodes import generate_nodeid

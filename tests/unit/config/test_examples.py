@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import effective, load
+from aisexec.config.effective import effective
+from aisexec.config.load import load
 from tests.unit.config.support import address, addresses_list, derived, machine
 
 ROOT = Path(__file__).resolve().parents[3]

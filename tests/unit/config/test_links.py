@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import explain
+from aisexec.config.explain import explain
 from aisexec.config.keys import configuration_keys
 from aisexec.icmap import u8, u16
 from aisexec.net.knet.settings import KnetSettings

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import effective, load
+from aisexec.config.effective import effective
 from aisexec.config.keyfile import looks_edited
+from aisexec.config.load import load
 from aisexec.config.problems import exit_code_of
 from aisexec.exit_codes import ExitCode
 from tests.unit.config.support import all_messages, configure, derived, machine, messages, nodelist

@@ -8,9 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import check_report, config_path, explain, load, paths, uidgid
+from aisexec.config import paths, uidgid
 from aisexec.config.executive import executive_options
+from aisexec.config.explain import check_report, explain
 from aisexec.config.keys import configuration_keys
+from aisexec.config.load import load
+from aisexec.config.paths import config_path
 from tests.unit.config.support import ETH0, LO, address, addresses_list, derived, machine, messages
 
 ON = replace(machine(), read_key=lambda path: bytes(range(256)))

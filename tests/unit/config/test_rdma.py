@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from aisexec.checking import read_configuration
-from aisexec.config import Machine, explain
 from aisexec.config.changes import Effect, changes
+from aisexec.config.explain import explain
+from aisexec.config.machine import Machine
 from aisexec.net.rdma import abi
 from aisexec.net.rdma.port import Port, RdmaError
 from aisexec.net.sealed_frame import OVERHEAD

@@ -5,7 +5,7 @@ from __future__ import annotations
 import grp
 from pathlib import Path
 
-from aisexec.services.options import Right
+from aisexec.config.types.options import Right
 from tests.unit.config.support import configure, derived, messages, nodelist
 
 NODES = nodelist("nodeid:1 ring0_addr:192.0.2.1")

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config import Loaded, Machine, explain
+from aisexec.config.explain import explain
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
-from aisexec.config.machine import sealing_problem, this_machine
+from aisexec.config.load import Loaded
+from aisexec.config.machine import Machine, sealing_problem, this_machine
 from aisexec.exit_codes import ExitCode
 from aisexec.main import main
 from aisexec.net import _libcrypto

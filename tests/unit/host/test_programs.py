@@ -10,7 +10,7 @@ import gevent
 import pytest
 
 from aisexec.host.programs import GuardedPrograms
-from aisexec.services.programs import (
+from aisexec.services.base.programs import (
     Addressed,
     Clean,
     Command,

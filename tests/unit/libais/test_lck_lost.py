@@ -6,7 +6,7 @@ import select
 
 import pytest
 
-from aisexec.services.lck.requests import _outcome
+from aisexec.services.data.lck.requests import _outcome
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import LCK_LOST_NOTICE, LckLostNotice, LckNotice, LckRequest, LckStatus
 from libais import lck

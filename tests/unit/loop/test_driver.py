@@ -14,7 +14,7 @@ from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
 from aisexec.net.base import LinkChange, NetStats, Received, Transport
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.base import Service
+from aisexec.services.base.service import Service
 from aisexec.totem.settings import Settings
 from aisexec.turn import _turn
 from aisexec_ipc.server.server import Server

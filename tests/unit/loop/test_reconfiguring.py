@@ -8,11 +8,11 @@ from typing import cast
 
 import gevent
 
+from aisexec.config.types.options import ConfigResult
 from aisexec.icmap import Icmap, text
 from aisexec.loop.reconfiguring import TOTEM_KEYS_MAX, Reconfiguring
 from aisexec.node.effects import ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
-from aisexec.services.options import ConfigResult
 from aisexec.totem.settings import Settings
 
 TIMEOUT = 10.0

@@ -15,7 +15,7 @@ from aisexec.loop.driver import Driver
 from aisexec.net.settings import NetworkSettings, Security
 from aisexec.net.transports import create_transport
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.messages import GROUP_SYNC
+from aisexec.services.base.messages import GROUP_SYNC
 from aisexec.totem.settings import Settings
 from aisexec_ipc.server.server import Server
 from tests.unit.net.support import TIMEOUT, free_port

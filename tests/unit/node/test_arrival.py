@@ -6,8 +6,8 @@ from collections.abc import Set
 
 import pytest
 
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.node.arrival import ALONE_TIMEOUT_MAX, Arrival
-from aisexec.services.options import ExecutiveOptions
 
 ALONE = ExecutiveOptions(addresses={1: "192.0.2.1"})
 THREE = ExecutiveOptions(addresses={nodeid: f"192.0.2.{nodeid}" for nodeid in (1, 2, 3)})

@@ -7,13 +7,13 @@ import struct
 
 import pytest
 
+from aisexec.config.types.options import Reconfiguration
 from aisexec.icmap import Icmap, text, u8, u16, u32
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX, LOG_INTERVAL
 from aisexec.node.effects import CloseClient, Events, ExecutiveEffect, LoggingKeysChanged, Respond
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
-from aisexec.services.options import Reconfiguration
+from aisexec.services.base.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Name, exec_id
+from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.types import Configuration, Log, RingId, Unicast
 from aisexec_ipc.errors import CsError

@@ -8,9 +8,9 @@ import pytest
 
 from aisexec.node.effects import Events
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.base import Message
-from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
-from aisexec.services.pload import Pload
+from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
+from aisexec.services.base.service import Message
+from aisexec.services.corosync.pload import Pload
 from aisexec.totem.types import Unicast
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.layouts import cpg

@@ -8,8 +8,15 @@ from typing import ClassVar
 import pytest
 
 from aisexec.node.sync import Sync
-from aisexec.services.base import Service
-from aisexec.services.messages import BARRIER, SERVICE_BUILD, Barrier, ExecHeader, ServiceBuild, SyncMessage
+from aisexec.services.base.messages import (
+    BARRIER,
+    SERVICE_BUILD,
+    Barrier,
+    ExecHeader,
+    ServiceBuild,
+    SyncMessage,
+)
+from aisexec.services.base.service import Service
 from aisexec.totem.types import Configuration, RingId
 from tests.unit.services.support import StageContext
 

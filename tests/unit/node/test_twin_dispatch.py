@@ -11,8 +11,8 @@ import pytest
 
 from aisexec.node.effects import CloseClient, Event, Events, ExecutiveEffect, Respond
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
+from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
+from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.types import LOG_WARNING, Log, Unicast
 from aisexec_ipc._event_batch import EventBatch
@@ -24,7 +24,7 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
 from tests.twins.dispatch import Dispatch
-from tests.unit.services.ckpt.support import ATTRIBUTES, EVERYTHING
+from tests.unit.services.data.ckpt.support import ATTRIBUTES, EVERYTHING
 
 CLIENTS = dict(enumerate((*SERVICES, "cpg", "quorum"), start=1))
 CKPT = next(client for client, service in CLIENTS.items() if service == Ckpt.socket)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from aisexec.config.types.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.icmap import Icmap
-from aisexec.services.links import Links
-from aisexec.services.machine import Machine, NoMachine
-from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
-from aisexec.services.timers import Alarm, Alarms
+from aisexec.services.base.links import Links
+from aisexec.services.base.machine import Machine, NoMachine
+from aisexec.services.base.newest_quorum import NewestQuorum
+from aisexec.services.base.timers import Alarm, Alarms
 from aisexec_ipc._event_batch import Batches, EventBatch
 from aisexec_ipc.layout import Buffer
 
@@ -26,7 +26,7 @@ class OpenedBatches(Batches):
 
 
 class StageContext:
-    """A recording aisexec.services.base.Context. `room` is the number of messages that may still be sent."""
+    """A recording `Context`. `room` is the number of messages that may still be sent."""
 
     def __init__(self, nodeid: int = 1) -> None:
         self.nodeid = nodeid

@@ -6,11 +6,11 @@ from itertools import permutations
 
 import pytest
 
-from aisexec.services.alerts import codec
-from aisexec.services.alerts.history import AlertHistory
-from aisexec.services.alerts.messages import Complete, Event, Finished, Pending, Reported
-from aisexec.services.amf.model import EventKind
-from aisexec.services.base import AnomalyError
+from aisexec.config.types.cluster import EventKind
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.failover.alerts import codec
+from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.alerts.messages import Complete, Event, Finished, Pending, Reported
 
 EVENT = Event("1", EventKind.NODE_LOST, 5, "β is lost.", "", "β", 2)
 ENTRIES = [

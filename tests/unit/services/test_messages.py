@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from aisexec.config.types.quorum import QuorumOptions
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.node.sync import Sync
-from aisexec.services import messages
-from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.services.base import messages
 from aisexec.totem import wire
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.types import Configuration, RingId

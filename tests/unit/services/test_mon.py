@@ -7,8 +7,8 @@ import math
 import pytest
 
 from aisexec.icmap import Icmap, ValueType, double, text, u32, u64
-from aisexec.services.machine import Memory, NoMachine
-from aisexec.services.mon import Mon
+from aisexec.services.base.machine import Memory, NoMachine
+from aisexec.services.corosync.mon import Mon
 from tests.unit.services.support import StageContext
 
 MEMORY = "resources.system.memory_used."

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.services.newest_quorum import AHEAD_MAX, NewestQuorum
+from aisexec.services.base.newest_quorum import AHEAD_MAX, NewestQuorum
 
 
 class Node:

@@ -1,6 +1,6 @@
 """PartSender multicasts bulk data one part at a time."""
 
-from aisexec.services.part_sender import PartSender
+from aisexec.services.base.part_sender import PartSender
 from tests.unit.services.support import StageContext
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from aisexec.icmap import text, u32
-from aisexec.services.base import AnomalyError
-from aisexec.services.messages import EXEC_HEADER, PLOAD_START, ExecHeader, PloadStart
-from aisexec.services.pload import CONSENT, EXIT_PLOAD, MCAST, START, Pload
+from aisexec.services.base.messages import EXEC_HEADER, PLOAD_START, ExecHeader, PloadStart
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.corosync.pload import CONSENT, EXIT_PLOAD, MCAST, START, Pload
 from tests.unit.services.support import StageContext
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.services.base import Client
-from aisexec.services.quorum import Quorum
-from aisexec.services.votequorum.options import DeviceOptions
-from aisexec.services.votequorum.state import Flag
+from aisexec.config.types.quorum import DeviceOptions
+from aisexec.services.base.service import Client
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.corosync.votequorum.state import Flag
 from aisexec.totem.types import RingId
 from aisexec_ipc.layouts import quorum, votequorum
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -15,8 +15,8 @@ from aisexec_ipc.layouts.quorum import QuorumEvent, QuorumModel, QuorumRequest, 
 from aisexec_ipc.layouts.votequorum import InfoFlag, VotequorumEvent, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 from tests.harness.requests import pack
+from tests.unit.services.corosync.votequorum.test_engine import Node
 from tests.unit.services.support import StageContext
-from tests.unit.services.votequorum.test_engine import Node
 
 CLIENT = Client(1, 100, 0, 0)
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.config.types.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.limits import RELOAD_CHECK_TIMEOUT, RELOAD_READ_INTERVAL, RELOAD_REQUESTS_MAX
-from aisexec.services.base import AnomalyError
-from aisexec.services.messages import (
+from aisexec.services.base.messages import (
     CFG_RELOAD_CONFIG,
     EXEC_HEADER,
     RELOAD_CHECK,
     ReloadCheck,
 )
-from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
-from aisexec.services.reload import CHECK, Reload
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.configuration.reload import CHECK, Reload
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from tests.unit.services.support import StageContext

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from aisexec.services.timers import Alarms
+from aisexec.services.base.timers import Alarms
 
 
 def test_failing_callback_leaves_other_alarms_pending() -> None:

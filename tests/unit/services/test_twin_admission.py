@@ -11,8 +11,8 @@ import pytest
 
 from aisexec.node.effects import ExecutiveEffect
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.messages import CPG_MCAST
+from aisexec.services.base.messages import CPG_MCAST
+from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.types import Configuration, RingId, Unicast
@@ -28,7 +28,7 @@ from tests.harness.requests import (
     mcast_request,
 )
 from tests.harness.simulated import FAST
-from tests.unit.services.evs.test_engine import groups_request, to_joined
+from tests.unit.services.data.evs.test_engine import groups_request, to_joined
 
 CLIENT = 7
 OTHER = 8

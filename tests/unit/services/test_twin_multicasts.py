@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from aisexec.services import messages
-from aisexec.services.base import AnomalyError, Client
-from aisexec.services.cpg.engine import Cpg
-from aisexec.services.cpg.joinlist import MCAST, PARTIAL_MCAST, PROCJOIN, PROCLEAVE
-from aisexec.services.evs import messages as evs_messages
-from aisexec.services.evs.engine import Evs
+from aisexec.services.base import messages
+from aisexec.services.base.service import AnomalyError, Client
+from aisexec.services.corosync.cpg.engine import Cpg
+from aisexec.services.corosync.cpg.joinlist import MCAST, PARTIAL_MCAST, PROCJOIN, PROCLEAVE
+from aisexec.services.data.evs import messages as evs_messages
+from aisexec.services.data.evs.engine import Evs
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec_ipc._event_batch import EventBatch
@@ -20,7 +20,7 @@ from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.cpg import DELIVER_MAX, CpgRequest
 from aisexec_ipc.layouts.evs import EvsRequest
 from tests.harness.requests import join_request
-from tests.unit.services.evs.test_engine import groups_request, keys
+from tests.unit.services.data.evs.test_engine import groups_request, keys
 from tests.unit.services.support import StageContext
 
 GROUPS = (b"g", b"h", b"", b"x" * 128, b"nul\0inside")

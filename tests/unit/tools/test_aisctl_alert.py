@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.services.alerts.commands import Destination, Origin
-from aisexec.services.alerts.messages import Event
-from aisexec.services.amf.model import Alert, EventKind
+from aisexec.config.types.cluster import Alert, EventKind
+from aisexec.services.failover.alerts.commands import Destination, Origin
+from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.notifier import format_time
 from tests.harness.webhook import serving
 from tools.aisctl import alert

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.config.amf import components
-from aisexec.services.distribution.messages import NodeReport, Outcome, Result
+from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
 from libais import errors
 from tools.aisctl import config
 from tools.aisctl.main import main

@@ -5,7 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.config import effective, load, this_machine
+from aisexec.config.effective import effective
+from aisexec.config.load import load
+from aisexec.config.machine import this_machine
 from tools.amf.command import main
 from tools.amf.importing.reading import SIZE_MAX
 

@@ -23,7 +23,7 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from aisexec.services.cmap.stats_map import SERVICE_IDS
+from aisexec.services.corosync.cmap.stats_map import SERVICE_IDS
 from aisexec.services.registry import SERVICES
 from libais.quorum import RingId
 from tools.exporter import command as exporter

@@ -11,9 +11,11 @@ from xml.sax.saxutils import quoteattr
 import pytest
 from click.testing import CliRunner
 
-from aisexec.config import effective, load, this_machine
 from aisexec.config.amf.grammar import parse
+from aisexec.config.effective import effective
 from aisexec.config.fence_keys import fence_topology
+from aisexec.config.load import load
+from aisexec.config.machine import this_machine
 from aisexec.config.problems import Problems
 from tools.aisctl.importing import import_
 from tools.amf.command import main

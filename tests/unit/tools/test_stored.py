@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from aisexec.journal.backup import pack_backup
+from aisexec.services.data.kv import records
+from aisexec.services.data.kv.store import Stamp, Store
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.writer import VIEW
-from aisexec.services.kv import records
-from aisexec.services.kv.store import Stamp, Store
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.kv_codec import pack_entry
 from tools import state, stored

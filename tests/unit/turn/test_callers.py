@@ -2,8 +2,8 @@
 
 import pytest
 
-from aisexec.services.base import Client, Pipeline
-from aisexec.services.kv.pipelines import Pipelines
+from aisexec.services.base.service import Client, Pipeline
+from aisexec.services.data.kv.pipelines import Pipelines
 from aisexec.turn.callers import PAUSE, PAUSES_OF_A_ROTATION_MAX, Callers
 from aisexec.turn.starvation import CHECK_INTERVAL
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from aisexec.services.alerts.limits import TICK
+from aisexec.services.failover.alerts.limits import TICK
 from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.cluster.history import (
     Delivered,

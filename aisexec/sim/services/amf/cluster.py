@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from aisexec.services.amf.model import (
+from aisexec.config.types.cluster import (
     ALL,
     Alert,
     Check,
@@ -23,7 +23,7 @@ from aisexec.services.amf.model import (
     Times,
     Unit,
 )
-from aisexec.services.options import ExecutiveOptions
+from aisexec.config.types.options import ExecutiveOptions
 from aisexec.sim.cluster.programs import SA_AWARE_COMMAND
 from aisexec.sim.services.amf.placed_editions import (
     FOLLOWER,

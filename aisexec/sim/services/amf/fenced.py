@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from aisexec.icmap import Value, text
-from aisexec.services.ledger.fence_topology import DEVICE_PREFIX
+from aisexec.services.fencing.fence_topology import DEVICE_PREFIX
 from aisexec.sim.cluster.history import Ended, History, Notified, Regular, Snapshot, Started, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE
 

@@ -4,35 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from aisexec.services.alerts.engine import Alerts
-from aisexec.services.alerts.history import AlertHistory
-from aisexec.services.amf.cluster.self_fencing import SelfFencing
-from aisexec.services.amf.cluster.sync import TableSync
-from aisexec.services.amf.cluster.takeover import Takeover
-from aisexec.services.amf.drivers import csi_assignments
-from aisexec.services.amf.drivers.csi import Csi
-from aisexec.services.amf.drivers.csi_assignments import CsiAssignments
-from aisexec.services.amf.drivers.dispatcher import Steps
-from aisexec.services.amf.drivers.environment import Mode
-from aisexec.services.amf.drivers.mount import MountDriver
-from aisexec.services.amf.drivers.serial_actions import SerialActions
-from aisexec.services.amf.engine import Amf
-from aisexec.services.amf.health import service as health
-from aisexec.services.amf.messages import AmfMessage, UnitFailed
-from aisexec.services.amf.model import Component, Group, Unit
-from aisexec.services.amf.runner.local_units import LocalUnits
-from aisexec.services.amf.runner.unit import UnitRunner
-from aisexec.services.amf.runner.unit_reports import UnitReporter
-from aisexec.services.amf.runner.unit_state import LocalUnit
-from aisexec.services.amf.runner.unit_steps import UnitSteps
-from aisexec.services.amf.table import fitness, preferences, reload, scheduler
-from aisexec.services.amf.table.replica_record import ReplicaRecord
-from aisexec.services.amf.table.state import Table
+from aisexec.config.types.cluster import Component, Group, Unit
+from aisexec.services.failover.alerts.engine import Alerts
+from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
+from aisexec.services.failover.amf.cluster.sync import TableSync
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.drivers import csi_assignments
+from aisexec.services.failover.amf.drivers.csi import Csi
+from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.drivers.mount import MountDriver
+from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health import service as health
+from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.unit import UnitRunner
+from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
+from aisexec.services.failover.amf.table import fitness, preferences, reload, scheduler
+from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.fencing.fence_topology import Topology
+from aisexec.services.fencing.fencer import FenceConfig
+from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.fence_topology import Topology
-from aisexec.services.ledger.fencing import FenceConfig
 from aisexec.services.ledger.messages import Claim
-from aisexec.services.ledger.unfencing import Unfencing
 from aisexec.sim.plans.ledger_faults import keeps_nothing, no_lease
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.amf import HaState

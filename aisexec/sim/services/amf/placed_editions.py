@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from aisexec.services.amf.model import Cluster, Unit
+from aisexec.config.types.cluster import Cluster, Unit
 
 PLACED, HOSTS = "placed", "hosts"
 """The edition with the services below, and the same with all nodes renamed."""

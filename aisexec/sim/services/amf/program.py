@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import ClassVar, Final
 
-from aisexec.services.amf.model import Recovery
-from aisexec.services.amf.names import resource_name
-from aisexec.services.amf.table.attributes import SCORE_PREFIX
+from aisexec.config.types.cluster import Recovery
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX
 from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.cluster.programs import KILLED, SimulatedPrograms
 from aisexec.sim.programs.caller import Caller

@@ -7,13 +7,13 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
-from aisexec.services.amf.codec import snapshot
-from aisexec.services.amf.engine import Amf
-from aisexec.services.amf.health.service import service_health
-from aisexec.services.amf.messages import EntryKind, SnapshotEntry
-from aisexec.services.amf.model import Group, Instance, Unit
-from aisexec.services.amf.table.records import Phase
-from aisexec.services.amf.table.state import Table
+from aisexec.config.types.cluster import Group, Instance, Unit
+from aisexec.services.failover.amf.codec import snapshot
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
+from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from aisexec.services.ckpt import engine as ckpt
-from aisexec.services.ckpt import expiry, merge, persistence
-from aisexec.services.ckpt.ops import DONE, OPERATIONS
-from aisexec.services.ckpt.requests import Requests
-from aisexec.services.ckpt.state import includes
+from aisexec.services.data.ckpt import engine as ckpt
+from aisexec.services.data.ckpt import expiry, merge, persistence
+from aisexec.services.data.ckpt.ops import DONE, OPERATIONS
+from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.state import includes
 from aisexec.services.durable import agreement, view_change
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.errors import CsError

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.services.ckpt.engine import Ckpt
+from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.sim.services.simulated import Handle, References
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 from aisexec_ipc.layouts.sa import TIME_END

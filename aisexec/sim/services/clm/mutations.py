@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from aisexec.services.clm import engine as clm
-from aisexec.services.clm.view import next_view
+from aisexec.services.data.clm import engine as clm
+from aisexec.services.data.clm.view import next_view
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.clm import ClmChange
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from aisexec.services.clm.engine import Clm
+from aisexec.services.data.clm.engine import Clm
 from aisexec_ipc.layouts.clm import ClmNode
 
 

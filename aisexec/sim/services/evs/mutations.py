@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from aisexec.services.evs import engine as evs
+from aisexec.services.data.evs import engine as evs
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.totem.types import Configuration
 

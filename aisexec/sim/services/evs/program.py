@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from aisexec.services.evs.messages import EVS_MCAST
+from aisexec.services.data.evs.messages import EVS_MCAST
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, pack
 from aisexec.totem.types import RingId

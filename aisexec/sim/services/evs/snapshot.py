@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.services.evs.engine import Evs
+from aisexec.services.data.evs.engine import Evs
 
 
 class GroupsSnapshot(NamedTuple):

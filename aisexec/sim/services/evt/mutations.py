@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from aisexec.services.evt import engine
-from aisexec.services.evt.codec import unpack_clear
-from aisexec.services.evt.connections import Connections
-from aisexec.services.evt.engine import Evt
-from aisexec.services.evt.queue import Queue, Waiting
-from aisexec.services.evt.requests import EvtRequests
-from aisexec.services.evt.transfer import Transfer
+from aisexec.services.data.evt import engine
+from aisexec.services.data.evt.codec import unpack_clear
+from aisexec.services.data.evt.connections import Connections
+from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.evt.queue import Queue, Waiting
+from aisexec.services.data.evt.requests import EvtRequests
+from aisexec.services.data.evt.transfer import Transfer
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.errors import CsError
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.services.evt.engine import Evt
+from aisexec.services.data.evt.engine import Evt
 from aisexec.sim.services.simulated import Handle, References
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from aisexec.services.kv import engine
-from aisexec.services.kv.calls import Calls
-from aisexec.services.kv.clients import Clients
-from aisexec.services.kv.lease_timers import LeaseTimers
-from aisexec.services.kv.persistence import Persistence
-from aisexec.services.kv.watches import Caller, Watches
+from aisexec.services.data.kv import engine
+from aisexec.services.data.kv.calls import Calls
+from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.lease_timers import LeaseTimers
+from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc import kv
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from aisexec.services import lease
-from aisexec.services.lck import engine, outbox, quarantine, relocks
-from aisexec.services.lck.leaving import Leaving
-from aisexec.services.lck.numbers import Numbers
-from aisexec.services.lck.quarantine import Quarantine
-from aisexec.services.lck.requests import Requests
-from aisexec.services.lck.table import Table
+from aisexec.services.base import lease
+from aisexec.services.data.lck import engine, outbox, quarantine, relocks
+from aisexec.services.data.lck.leaving import Leaving
+from aisexec.services.data.lck.numbers import Numbers
+from aisexec.services.data.lck.quarantine import Quarantine
+from aisexec.services.data.lck.requests import Requests
+from aisexec.services.data.lck.table import Table
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Claim
 from aisexec.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from itertools import count
 
-from aisexec.services.lease_length import STOPPING
+from aisexec.config.types.lease_length import STOPPING
 from aisexec.sim.plans.step import Step, Times
 
 MOMENTS = (0.0, 0.0005, 0.001, 0.002, 0.005, 0.05)

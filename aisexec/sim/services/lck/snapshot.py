@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.services.lck.engine import Lck
+from aisexec.services.data.lck.engine import Lck
 from aisexec.sim.services.simulated import Handle, References
 
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from aisexec.node.executive import Executive
-from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.partitions import Partition
-from aisexec.services.msg.persistence import Persistence
-from aisexec.services.msg.reading import Reading
-from aisexec.services.msg.request_reply import ReplyWait, ReplyWaits
-from aisexec.services.msg.requests import Requests
-from aisexec.services.msg.table import Table
-from aisexec.services.msg.work.holds import Holds
-from aisexec.services.msg.work.messages import Settle
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.data.msg.partitions import Partition
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.reading import Reading
+from aisexec.services.data.msg.request_reply import ReplyWait, ReplyWaits
+from aisexec.services.data.msg.requests import Requests
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work.holds import Holds
+from aisexec.services.data.msg.work.messages import Settle
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.msg_work import WorkOutcome
 

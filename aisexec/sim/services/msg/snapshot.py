@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.items import content_of
-from aisexec.services.msg.queue import Queue
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.data.msg.items import content_of
+from aisexec.services.data.msg.queue import Queue
 from aisexec.sim.services.simulated import Handle, References
 
 _SERIAL = re.compile(rb"message (\d+) ")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import Stored
-from aisexec.services.ckpt.records import PREFIX, load_checkpoints
+from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.writer import VIEW
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aisexec.services.base import AnomalyError
+from aisexec.services.base.service import AnomalyError
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.codec import Function
 from aisexec.services.ledger.messages import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.services.lease_length import UNCONFIRMED_MAX_MS
+from aisexec.config.types.lease_length import UNCONFIRMED_MAX_MS
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, LedgerFile, Record, TermId, Use
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from aisexec.services.amf.model import HOOK_TIMEOUT
+from aisexec.config.types.cluster import HOOK_TIMEOUT
 
 from ..accounting import plain
 from .scripts import Users, command_of

@@ -9,8 +9,8 @@ from typing import Final
 
 from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
 from aisexec.config.limits import LINE_LENGTH_MAX
-from aisexec.services.ledger.fence_agents import SECRET_OPTION
-from aisexec.services.ledger.fence_topology import DEFAULT_DEVICE
+from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
 
 from ..accounting import Element, Outcome
 from . import values

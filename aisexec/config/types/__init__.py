@@ -1,0 +1,1 @@
+"""The configuration as plain values. It is the only part of `config` that the services import."""

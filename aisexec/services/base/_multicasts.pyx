@@ -1,0 +1,178 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""Compiled delivery of multicasts to local clients (see _multicasts.pyi)."""
+
+from libc.stdint cimport int32_t, uint16_t, uint32_t
+from libc.string cimport memcmp, memcpy
+
+from aisexec.totem._assembly cimport Sink
+from aisexec_ipc._event_batch cimport Batches, EventBatch
+
+import copy
+
+from aisexec.services.base.messages import CPG_MCAST, EXEC_HEADER, GROUP_NAME, GROUP_SERVICES, exec_id
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.corosync.cpg.joinlist import MCAST, SERVICE, exec_name
+from aisexec.services.data.evs import messages as evs_messages
+from aisexec_ipc.layouts import evs as evs_layouts
+from aisexec_ipc.layouts.cpg import DELIVER_EVENT, DELIVER_MAX, pack_deliver
+
+cdef enum:
+    TARGETS_MAX = 4096  # cached (node, group) pairs
+
+# Each service message is prefixed with a list of one Totem group, whose name is one byte long.
+cdef uint16_t GROUP_COUNT = 1
+cdef uint16_t GROUP_LENGTH = len(GROUP_SERVICES)
+cdef unsigned char GROUP_BYTE = GROUP_SERVICES[0]
+cdef enum:
+    PREFIX = 5
+assert len(GROUP_SERVICES) == 1
+
+cdef int32_t MCAST_ID = exec_id(SERVICE, MCAST)
+cdef size_t MCAST_HEAD = CPG_MCAST.size
+cdef size_t ID_AT = CPG_MCAST.offset_of("header") + EXEC_HEADER.offset_of("id")
+cdef size_t GROUP_AT = CPG_MCAST.offset_of("group")
+cdef size_t GROUP_SIZE = GROUP_NAME.size
+cdef size_t MSGLEN_AT = CPG_MCAST.offset_of("msglen")
+cdef size_t PID_AT = CPG_MCAST.offset_of("pid")
+
+cdef size_t EVENT_HEAD = DELIVER_EVENT.size
+cdef size_t EVENT_SIZE_AT = DELIVER_EVENT.offset_of("size")
+cdef size_t EVENT_MSGLEN_AT = DELIVER_EVENT.offset_of("msglen")
+cdef size_t EVENT_PID_AT = DELIVER_EVENT.offset_of("pid")
+cdef uint32_t LONGEST = DELIVER_MAX
+
+cdef int32_t EVS_MCAST_ID = exec_id(evs_messages.SERVICE, evs_messages.MCAST)
+cdef size_t EVS_MCAST_HEAD = evs_messages.EVS_MCAST.size
+cdef size_t EVS_COUNT_AT = evs_messages.EVS_MCAST.offset_of("group_count")
+cdef size_t EVS_GROUP_SIZE = evs_layouts.GROUP_SIZE
+cdef uint32_t EVS_GROUPS_MAX = evs_layouts.GROUPS_PER_MESSAGE_MAX
+cdef size_t EVS_LONGEST = evs_layouts.MESSAGE_MAX
+cdef bytes EVS_EVENT = evs_layouts.pack_deliver(0, 0)
+cdef size_t EVS_EVENT_HEAD = len(EVS_EVENT)
+cdef size_t EVS_EVENT_SIZE_AT = evs_layouts.EVS_DELIVER_EVENT.offset_of("size")
+cdef size_t EVS_EVENT_NODEID_AT = evs_layouts.EVS_DELIVER_EVENT.offset_of("nodeid")
+cdef size_t EVS_EVENT_MSGLEN_AT = evs_layouts.EVS_DELIVER_EVENT.offset_of("message_size")
+
+
+cdef class Target:
+    pass
+
+
+cdef class Multicasts(Sink):
+    def __init__(self, Batches batches not None, receivers):
+        self.batches = batches
+        self.receivers = receivers
+        self.targets = {}
+
+    def __deepcopy__(self, memo):
+        cdef Multicasts copied = Multicasts.__new__(Multicasts)
+        memo[id(self)] = copied
+        copied.__init__(*copy.deepcopy((self.batches, self.receivers), memo))
+        copied.watch = copy.deepcopy(self.watch, memo)
+        copied.evs_receivers = copy.deepcopy(self.evs_receivers, memo)
+        return copied
+
+    def forget(self):
+        if self.last is not None:
+            self.last = None
+            self.targets.clear()
+
+    cdef Target target(self, uint32_t nodeid, const unsigned char *group):
+        cdef Target found = self.last
+        cdef bytes raw
+        if (found is not None and found.nodeid == nodeid
+                and memcmp(<const char *>found.group, group, GROUP_SIZE) == 0):
+            return found
+        raw = (<const char *>group)[:GROUP_SIZE]
+        found = self.targets.get((nodeid, raw))
+        if found is None:
+            name = exec_name(GROUP_NAME.unpack(raw))
+            found = Target.__new__(Target)
+            found.nodeid = nodeid
+            found.group = raw
+            found.receivers = tuple(self.receivers(nodeid, name))
+            found.head = pack_deliver(name, nodeid, 0, 0)
+            if len(self.targets) >= TARGETS_MAX:
+                self.targets.clear()
+            self.targets[nodeid, raw] = found
+        self.last = found
+        return found
+
+    cdef int take(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1:
+        cdef uint16_t number
+        if size < PREFIX:
+            return 0
+        memcpy(&number, message, 2)
+        if number != GROUP_COUNT:
+            return 0
+        memcpy(&number, message + 2, 2)
+        if number != GROUP_LENGTH or message[4] != GROUP_BYTE:
+            return 0
+        return self.take_message(nodeid, message + PREFIX, size - PREFIX)
+
+    cdef int take_message(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1:
+        """Deliver a message whose Totem group prefix has been removed. Return 1 if it was taken."""
+        cdef int32_t ident
+        cdef uint32_t msglen
+        cdef uint32_t event_size
+        cdef Target target
+        cdef char *event
+        if size < EVS_MCAST_HEAD:
+            return 0
+        memcpy(&ident, message + ID_AT, 4)
+        if ident == EVS_MCAST_ID:
+            return self.take_evs(nodeid, message, size)
+        if size < MCAST_HEAD:
+            return 0
+        memcpy(&msglen, message + MSGLEN_AT, 4)
+        if ident != MCAST_ID or msglen > LONGEST or msglen > size - MCAST_HEAD:
+            return 0
+        try:
+            target = self.target(nodeid, message + GROUP_AT)
+        except AnomalyError:
+            return 0
+        self.taken += 1
+        if self.watch is not None:
+            self.watch(nodeid, (<const char *>message)[:size])
+        if not target.receivers:
+            return 1
+        if self.batch is None:
+            self.batch = self.batches.open_batch()
+        event_size = <uint32_t>EVENT_HEAD + msglen
+        event = self.batch.reserve(target.receivers, event_size)
+        memcpy(event, <const char *>target.head, EVENT_HEAD)
+        memcpy(event + EVENT_SIZE_AT, &event_size, 4)
+        memcpy(event + EVENT_MSGLEN_AT, &msglen, 4)
+        memcpy(event + EVENT_PID_AT, message + PID_AT, 4)
+        memcpy(event + EVENT_HEAD, message + MCAST_HEAD, msglen)
+        return 1
+
+    cdef int take_evs(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1:
+        cdef uint32_t count
+        cdef uint32_t msglen
+        cdef uint32_t event_size
+        cdef size_t start
+        cdef tuple receivers
+        cdef char *event
+        memcpy(&count, message + EVS_COUNT_AT, 4)
+        if self.evs_receivers is None or count > EVS_GROUPS_MAX:
+            return 0
+        start = EVS_MCAST_HEAD + EVS_GROUP_SIZE * count
+        if size < start or size - start > EVS_LONGEST:
+            return 0
+        receivers = self.evs_receivers((<const char *>message)[EVS_MCAST_HEAD:start])
+        if self.watch is not None:
+            self.watch(nodeid, (<const char *>message)[:size])
+        if not receivers:
+            return 1
+        if self.batch is None:
+            self.batch = self.batches.open_batch()
+        msglen = <uint32_t>(size - start)
+        event_size = <uint32_t>EVS_EVENT_HEAD + msglen
+        event = self.batch.reserve(receivers, event_size)
+        memcpy(event, <const char *>EVS_EVENT, EVS_EVENT_HEAD)
+        memcpy(event + EVS_EVENT_SIZE_AT, &event_size, 4)
+        memcpy(event + EVS_EVENT_NODEID_AT, &nodeid, 4)
+        memcpy(event + EVS_EVENT_MSGLEN_AT, &msglen, 4)
+        memcpy(event + EVS_EVENT_HEAD, message + start, msglen)
+        return 1

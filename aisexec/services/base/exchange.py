@@ -1,0 +1,172 @@
+"""The state exchange that replicated services run after each membership change.
+
+Every member announces the origin of its state. If the origins differ, the member with the lowest id of each
+origin multicasts its whole state. The service defines the entries and how they are merged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from typing import Annotated, Final, Generic, NamedTuple, TypeVar
+
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
+from aisexec_ipc.layout import U32, U64, Layout, Nested
+
+E = TypeVar("E")
+
+STATE_PART_BYTES: Final = 32 * 1024
+"""Size in bytes at which a state message is full and gets no further entry."""
+
+
+class Origin(NamedTuple):
+    """Identifies a replica's state: the ring in which it was last synchronised, and the nodes that share it.
+
+    A node that has never been synchronised has an origin of its own.
+    """
+
+    ring_seq: int
+    nodeid: int
+    """The lowest id among the nodes that have stayed together since that ring."""
+
+
+class State(NamedTuple):
+    """A member's announcement in the state exchange. It also precedes the entries in each message."""
+
+    ring_seq: int
+    quorate_ring: int
+    """Epoch of the newest quorate ring that the sender knows of."""
+    latest: int
+    """A value defined by the service, such as its highest counter or its configuration version."""
+    origin: Origin
+
+
+class StateHead(NamedTuple):
+    """The wire layout of a State."""
+
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    ring_seq: U64
+    quorate_ring: U64
+    latest: U64
+    origin_seq: U64
+    origin_nodeid: U32
+
+
+STATE_HEAD = Layout(StateHead, align=0)
+
+
+class Version(NamedTuple, Generic[E]):
+    """One distinct state in an exchange, and the members that have it."""
+
+    quorate_ring: int
+    """Epoch of the newest quorate ring that any of these members knows of."""
+    members: frozenset[int]
+    entries: Sequence[E]
+
+
+def pack_state(ident: int, state: State, entries: bytes = b"") -> bytes:
+    """Return a state message with the executive message id `ident`."""
+    header = ExecHeader(ident, STATE_HEAD.size + len(entries))
+    return STATE_HEAD.pack(StateHead(header, *state[:3], *state.origin)) + entries
+
+
+def unpack_state(message: bytes) -> tuple[State, bytes]:
+    """Return the announcement and the packed entries of a state message."""
+    head = STATE_HEAD.unpack(message)
+    state = State(head.ring_seq, head.quorate_ring, head.latest, Origin(head.origin_seq, head.origin_nodeid))
+    return state, message[STATE_HEAD.size :]
+
+
+def parts(entries: Iterable[bytes], bytes_max: int = STATE_PART_BYTES) -> Iterator[bytes]:
+    """Join packed entries into chunks, ending each chunk once it has reached `bytes_max` bytes."""
+    part: list[bytes] = []
+    size = 0
+    for entry in entries:
+        part.append(entry)
+        size += len(entry)
+        if size >= bytes_max:
+            yield b"".join(part)
+            part, size = [], 0
+    if part:
+        yield b"".join(part)
+
+
+class Exchange(Generic[E]):
+    """One node's side of the state exchange in one ring."""
+
+    def __init__(
+        self,
+        nodeid: int,
+        ident: int,
+        own: State,
+        entries: Callable[[], Iterable[bytes]],
+        unpack: Callable[[bytes], Iterable[E]],
+    ) -> None:
+        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk."""
+        self._nodeid = nodeid
+        self._ident = ident
+        self._own = own
+        self._entries = entries
+        self._unpack = unpack
+        self._announced = False
+        self._unsent: Iterator[bytes] | None = None
+        self._part = b""
+        self._states: dict[int, State] = {}
+        self._received: dict[Origin, list[E]] = {}
+
+    def send_next(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
+        """Send the next message, if any. Called at each token visit; returns True when all is sent."""
+        if not self._announced:
+            self._announced = multicast([pack_state(self._ident, self._own)])
+        if not self._announced or not members <= self._states.keys():
+            return False
+        if self._unsent is None:
+            is_sender = len(self._origins()) > 1 and self._nodeid == min(self._origins()[self._own.origin])
+            self._unsent = parts(self._entries()) if is_sender else iter(())
+            self._part = next(self._unsent, b"")
+        if self._part and multicast([pack_state(self._ident, self._own, self._part)]):
+            self._part = next(self._unsent, b"")
+        return not self._part
+
+    def on_state(self, nodeid: int, message: bytes) -> None:
+        """Record a delivered state message. Messages from another ring are ignored."""
+        state, packed = unpack_state(message)
+        entries = list(self._unpack(packed))
+        if state.ring_seq == self._own.ring_seq:
+            self._states.setdefault(nodeid, state)
+            self._received.setdefault(state.origin, []).extend(entries)
+
+    def prefer(self, current: Set[int]) -> None:
+        """Raise the epochs of the members whose state is known to be current above those of all others."""
+        own = {n: state for n, state in self._states.items() if n in current}
+        others = max((state.quorate_ring for n, state in self._states.items() if n not in own), default=0)
+        behind = others - max((state.quorate_ring for state in own.values()), default=0)
+        for nodeid, state in own.items() if behind >= 0 else ():
+            self._states[nodeid] = state._replace(quorate_ring=state.quorate_ring + behind + 1)
+
+    def _origins(self) -> dict[Origin, list[int]]:
+        found: dict[Origin, list[int]] = {}
+        for nodeid, state in self._states.items():
+            found.setdefault(state.origin, []).append(nodeid)
+        return found
+
+    @property
+    def announcements(self) -> Mapping[int, State]:
+        """The announcement of each member received so far, by node id."""
+        return self._states
+
+    @property
+    def quorate_ring(self) -> int:
+        """The epoch of the newest quorate ring that any member knows of."""
+        return max((state.quorate_ring for state in self._states.values()), default=0)
+
+    @property
+    def latest(self) -> int:
+        """The highest `latest` value that any member has announced."""
+        return max((state.latest for state in self._states.values()), default=0)
+
+    def versions(self) -> list[Version[E]]:
+        """Return one Version for each origin. Entries are present only if there is more than one."""
+        return [
+            Version(max(self._states[n].quorate_ring for n in ids), frozenset(ids), self._received[origin])
+            for origin, ids in self._origins().items()
+        ]

@@ -1,0 +1,150 @@
+"""The interface through which services use the machine that they run on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple, Protocol
+
+from aisexec.journal.steps import EMPTY, Stored
+from aisexec.services.base.programs import NoPrograms, Programs
+
+
+class Memory(NamedTuple):
+    """Total and free bytes of RAM and swap space combined."""
+
+    total: int
+    free: int
+
+
+class Watchdog(Protocol):
+    """An open watchdog device. It resets the machine unless keep_alive() is called within its timeout."""
+
+    keep_alive_failures: int
+    """The number of keepalives that the device has refused."""
+    may_disarm: Callable[[], bool]
+    """Asked when the daemon exits cleanly. If it returns False, the watchdog resets the machine."""
+
+    @property
+    def identity(self) -> str:
+        """The name that the watchdog driver reports."""
+
+    @property
+    def timeout(self) -> int:
+        """The watchdog's timeout in seconds."""
+
+    def set_timeout(self, seconds: int) -> bool:
+        """Set the timeout. Return False if the device refuses and keeps its old one."""
+
+    def keep_alive(self) -> None:
+        """Feed the watchdog. This never blocks."""
+
+
+class Machine(Protocol):
+    """The host's clocks, state directory, process supervisor and watchdog."""
+
+    @property
+    def programs(self) -> Programs:
+        """The supervisor that starts and stops processes on this machine."""
+
+    @property
+    def agent_environment(self) -> Mapping[str, str]:
+        """Environment variables that let OCF resource agents find the commands that talk to this daemon."""
+
+    @property
+    def is_restarting(self) -> bool:
+        """True if the daemon is stopping in order to be restarted at once."""
+
+    def load(self, name: str) -> bytes:
+        """Return the contents of a file in the state directory, or b"" if it does not exist."""
+
+    def store(self, name: str, content: bytes) -> str:
+        """Write a file in the state directory. Return an error text, or "" on success."""
+
+    def is_synced(self, name: str) -> bool:
+        """Return True if the last `store` of this file has reached the disk."""
+
+    @property
+    def has_earlier_guard(self) -> bool:
+        """True if the guard of an earlier daemon may have kept something running until this one started."""
+
+    @property
+    def has_new_disk(self) -> bool:
+        """True unless a missing ledger file means that the node has just been upgraded from 1.3.4."""
+
+    @property
+    def is_first_start(self) -> bool:
+        """True if no daemon has run with this state directory, not even one whose writes all failed."""
+
+    def journal(self) -> Stored:
+        """Return the contents of the journal files at daemon start; empty if there are none."""
+
+    def nanoseconds(self) -> int:
+        """Return CLOCK_MONOTONIC in nanoseconds, the clock of the resources' `last_updated` keys."""
+
+    def wall_time(self, now: float) -> int:
+        """Return the wall clock in nanoseconds since 1970 at the monotonic time `now`. It may jump."""
+
+    def boot_time(self) -> int:
+        """Return the machine's boot time in nanoseconds since 1970."""
+
+    def name(self) -> str:
+        """Return the host name."""
+
+    def memory(self) -> Memory | None:
+        """Return the memory usage, or None if it cannot be read."""
+
+    def load_15min(self) -> float | None:
+        """Return the 15-minute load average, or None if it cannot be read."""
+
+    def open_watchdog(self, path: str) -> Watchdog:
+        """Open and arm a watchdog device. Raise OSError on failure."""
+
+    def end(self, *, power_off: bool) -> None:
+        """Reset or power off the machine immediately. Raise OSError on failure."""
+
+
+class NoMachine:
+    """A stub Machine for daemons that have no real host, as in the simulator."""
+
+    def __init__(self) -> None:
+        self.programs: Programs = NoPrograms()
+        self.agent_environment: Mapping[str, str] = {}
+        self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
+        self.stored: dict[str, bytes] = {}
+
+    def load(self, name: str) -> bytes:
+        return self.stored.get(name, b"")
+
+    def store(self, name: str, content: bytes) -> str:
+        self.stored[name] = content
+        return ""
+
+    def is_synced(self, name: str) -> bool:
+        return True
+
+    def journal(self) -> Stored:
+        return EMPTY
+
+    def nanoseconds(self) -> int:
+        return 0
+
+    def wall_time(self, now: float) -> int:
+        return int(now * 1e9)
+
+    def boot_time(self) -> int:
+        return 0
+
+    def name(self) -> str:
+        return ""
+
+    def memory(self) -> Memory | None:
+        return None
+
+    def load_15min(self) -> float | None:
+        return None
+
+    def open_watchdog(self, path: str) -> Watchdog:
+        raise FileNotFoundError(2, "no computer", path)
+
+    def end(self, *, power_off: bool) -> None:
+        """Do nothing."""

@@ -1,0 +1,212 @@
+"""The interface through which services have the guard process run programs and hold addresses and mounts.
+
+No method blocks. Each result arrives later as a `ProgramEvent` that carries the number of its request.
+
+The caller names the components. Everything started for a component, child processes included, belongs to it.
+Times are seconds on the daemon's monotonic clock (Context.now).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple, Protocol
+
+from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
+from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
+from aisexec_guard.protocol import Addressed as Addressed
+from aisexec_guard.protocol import Clean as Clean
+from aisexec_guard.protocol import Ended as Ended
+from aisexec_guard.protocol import Held as Held
+from aisexec_guard.protocol import Mounted as Mounted
+from aisexec_guard.protocol import Notification as Notification
+from aisexec_guard.protocol import Ran as Ran
+from aisexec_guard.protocol import Started as Started
+from aisexec_guard.protocol import StopFailed as StopFailed
+from aisexec_guard.protocol import Stopped as Stopped
+from aisexec_guard.protocol import Watched as Watched
+
+
+class Command(NamedTuple):
+    """A command for the guard to run. It inherits only PATH, HOME and LANG from the daemon's environment."""
+
+    argv: tuple[str, ...]
+    env: Mapping[str, str]
+    ending: tuple[str, ...] = ()
+    """A command to run before the component's processes are stopped, even when the guard stops them itself.
+
+    It stops things that run elsewhere, such as a systemd unit.
+    """
+    keeps: bool = True
+    """For `run`: if True, processes left running belong to the component; otherwise they are killed."""
+    leased: bool = True
+    """For `run`: if False, the command needs no lease and keeps running when the lease expires."""
+    user: str = ""
+    """The user to run as, NAME or NAME:GROUP; empty for root."""
+    directory: str = "/"
+    limits: tuple[tuple[str, int, int], ...] = ()
+    """Resource limits as (lower-case setrlimit(2) name, soft, hard); -1 means unlimited."""
+    input: str = ""
+    """For `run`: the text passed on standard input."""
+    last: bool = False
+    """For `run`: when the guard stops everything itself, run `ending` only after all else has stopped."""
+
+
+class Mount(NamedTuple):
+    """A file system and its mount point, with the fields of fstab(5)."""
+
+    device: str
+    directory: str
+    type: str = ""
+    options: str = ""
+
+
+class Resumed(NamedTuple):
+    """The first event after a daemon restart, instead of `Clean`, if components were left running."""
+
+    held: tuple[Held, ...]
+
+
+ProgramEvent = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed
+
+
+def describe_exit(event: Ended | Ran) -> str:
+    """Return the exit status or signal of a process, followed by the last line of its output."""
+    status = event.status
+    if status == UNKNOWN_STATUS:
+        return event.output
+    what = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
+    last = event.output.strip().rpartition("\n")[2]
+    return f"{what}: {last}" if last else what
+
+
+def describe_failure(event: Ran) -> str:
+    """Return how a command failed: by timeout, signal or exit status."""
+    return "timed out" if event.timed_out else describe_exit(event)
+
+
+class Programs(Protocol):
+    """The guard process, as services see it."""
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        """Run a command to completion. The result is a `Ran` event."""
+
+    def start(self, number: int, component: str, command: Command) -> None:
+        """Start a component's main process. `Started` follows, and `Ended` if it exits without being stopped.
+        """
+
+    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
+        """Stop a component: send SIGTERM unless `asked` is set, and SIGKILL after `timeout`.
+
+        `Stopped` follows, even if nothing was running. Its unfinished commands are killed without an event.
+        """
+
+    def watch(self, number: int, component: str, pid: int, depth: int) -> None:
+        """Watch a process started elsewhere, and its descendants to `depth` (-1: all). An exit yields
+        `Ended`.
+        """
+
+    def watch_unit(self, number: int, component: str, unit: str) -> None:
+        """Watch a systemd unit. `Watched` reports its state and each change, and `Ended` its exit.
+
+        An older guard, which can outlive an upgrade, sends no event.
+        """
+
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        """Watch `device`, or else the device on the network of `address`. It is assumed to work, and
+        `Watched` reports each change. An older guard sends no event.
+        """
+
+    def unwatch(self, number: int) -> None:
+        """Cancel the `watch`, `watch_unit` or `watch_link` request with this number."""
+
+    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+        """Add a virtual IP such as 192.0.2.10/24. `Addressed` follows.
+
+        An empty `device` selects the interface that is on that network.
+        """
+
+    def remove_address(self, number: int, component: str, address: str) -> None:
+        """Remove a virtual IP. `Addressed` follows, even if it was not present."""
+
+    def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
+        """Mount a file system. `Mounted` follows."""
+
+    def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
+        """Unmount a file system, if it is mounted. `Mounted` follows, and names its users if it is busy."""
+
+    def announce(self) -> None:
+        """Announce the held virtual IPs to the network again."""
+
+    def keep(self, component: str, key: str) -> None:
+        """Let a healthy component survive a daemon restart, to be re-adopted by `key`. An empty key revokes
+        this.
+        """
+
+    def lease(self, until: float, *, outlives: bool = False) -> None:
+        """Let components run until `until`. After that the guard stops them itself and sends `Clean`.
+
+        An agent's stop action gets its timeout. If it fails, `StopFailed` comes instead, after each attempt.
+        With `outlives`, kept components keep running even if the daemon exits.
+        """
+
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
+        """Have a lease that expires within `seconds` after a pause of the machine only freeze components.
+
+        The next `lease` thaws them, and 0 stops them. Only with `is_fenced` does this apply to a node with
+        mounts, systemd units or agents, which cannot be frozen.
+        """
+
+    def leave_running(self) -> None:
+        """Tell the guard that the daemon is exiting and that kept components must stay running."""
+
+
+class NoPrograms:
+    """A stub guard that ignores all requests and sends no events."""
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        pass
+
+    def start(self, number: int, component: str, command: Command) -> None:
+        pass
+
+    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
+        pass
+
+    def watch(self, number: int, component: str, pid: int, depth: int) -> None:
+        pass
+
+    def watch_unit(self, number: int, component: str, unit: str) -> None:
+        pass
+
+    def watch_link(self, number: int, address: str, device: str) -> None:
+        pass
+
+    def unwatch(self, number: int) -> None:
+        pass
+
+    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+        pass
+
+    def remove_address(self, number: int, component: str, address: str) -> None:
+        pass
+
+    def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
+        pass
+
+    def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
+        pass
+
+    def announce(self) -> None:
+        pass
+
+    def keep(self, component: str, key: str) -> None:
+        pass
+
+    def lease(self, until: float, *, outlives: bool = False) -> None:
+        pass
+
+    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
+        pass
+
+    def leave_running(self) -> None:
+        pass

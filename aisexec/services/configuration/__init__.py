@@ -1,0 +1,1 @@
+"""The services that distribute, compare and reload configuration files."""

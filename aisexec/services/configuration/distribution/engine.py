@@ -1,0 +1,352 @@
+"""Installs configuration files on all nodes, or on none.
+
+A change is a two-phase commit within one ring. Every member checks the proposed files against its own
+machine and returns a verdict. If all are in favour, the proposer multicasts the commit. At its delivery each
+member loads the configuration that it has checked, as in a reload, and its catalogue writes the files.
+
+A membership change discards all proposals. The members of a new ring offer the revisions that they have, so
+a commit that any node has stored reaches every node in the end.
+
+Files make root run commands and contain passwords. A node therefore takes requests only from root, and sends
+and accepts files only if its traffic has been encrypted since the daemon started.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, ClassVar, cast
+
+from aisexec.config.types.options import (
+    AMF_CONF,
+    FILE_NAMES,
+    ConfigResult,
+    ExecutiveOptions,
+    FileTask,
+    Reconfiguration,
+)
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.configuration.definitions.comparison import pack_summary, summarise
+from aisexec.services.configuration.definitions.engine import Definitions
+from aisexec.services.configuration.distribution import codec
+from aisexec.services.configuration.distribution.catalogue import Catalogue
+from aisexec.services.configuration.distribution.limits import (
+    ANSWER_BYTES_MAX,
+    PACKED_FILES_BYTES_MAX,
+    REPORT_LINE_MAX,
+    REPORT_LINES_MAX,
+    UNSENT_MAX,
+)
+from aisexec.services.configuration.distribution.messages import (
+    SERVICE,
+    SOCKET,
+    Change,
+    Commit,
+    Copy,
+    File,
+    Held,
+    Installed,
+    Offer,
+    Outcome,
+    Propose,
+    Query,
+    Result,
+    Revision,
+    State,
+    Verdict,
+    Want,
+)
+from aisexec.services.configuration.distribution.round import Round, base_of, node_names
+from aisexec.totem.types import LOG_NOTICE, Configuration
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
+
+NOT_ENCRYPTED = (
+    "Files are distributed only if the cluster's traffic has been encrypted since the daemon started. Set"
+    " `secauth: on` in corosync.conf and restart the daemons."
+)
+
+
+@dataclass(slots=True)
+class Proposal:
+    """A delivered proposal, and the configuration that it gives on this node once it has been checked."""
+
+    message: Propose
+    checked: Reconfiguration | None = None
+
+
+class Distribution(Service):
+    """Serves `aisctl config`, and takes part in the changes that other members propose."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec configuration distribution"
+    subsystem: ClassVar[str] = "CFG"
+    socket: ClassVar[str | None] = SOCKET
+
+    def __init__(self, context: Context, definitions: Definitions) -> None:
+        super().__init__(context)
+        self._definitions = definitions
+        self._is_encrypted = context.options.encrypted
+        self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
+        self.catalogue = Catalogue(context, self._load, self._report_installed)
+        self._round: Round | None = None
+        self._proposals: dict[int, Proposal] = {}
+        """Each member's latest proposal since the last commit or configuration. All members have the same."""
+        self._offered: dict[str, int] = {}
+        """The highest generation of each file that this ring has offered, whether current or not."""
+        self._wanted: dict[str, int] = {}
+        """The highest generation of each file that this node has asked this ring for."""
+        self._is_copy_in_flight = False
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Definitions", others[Definitions.id]))
+
+    def start(self) -> None:
+        self.catalogue.restore()
+
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        self._is_encrypted &= new.encrypted
+
+    # Clients.
+
+    def requests(self) -> Mapping[int, Request]:
+        return {
+            number: Request(partial(self._on_request, number), REQUEST_HEADER.size, flow_control=True)
+            for number in range(len(codec.REQUESTS))
+        }
+
+    def _on_request(self, number: int, client: Client, data: bytes) -> None:
+        def answer(message: State | Outcome) -> None:
+            body = codec.pack(message)
+            header = ResponseHeader(number, RESPONSE_HEADER.size + len(body), CsError.OK)
+            if len(body) > ANSWER_BYTES_MAX:
+                self.context.respond(client.id, pack_response(number, CsError.TOO_BIG))
+            else:
+                self.context.respond(client.id, RESPONSE_HEADER.pack(header) + body)
+
+        if client.uid != 0:
+            self.context.respond(client.id, pack_response(number, CsError.ACCESS))
+            return
+        try:
+            request: Query | Change = codec.unpack(codec.REQUESTS[number], bytes(data[REQUEST_HEADER.size :]))
+        except ValueError as error:
+            self.context.close(client.id, f"bad request: {error}")
+            return
+        if isinstance(request, Change):
+            self.change(request, answer)
+        else:
+            answer(self.state())
+
+    def state(self) -> State:
+        """Return the files that this node has loaded, and their revisions."""
+        options, members = self.context.options, tuple(self.context.members)
+        files = tuple(File(name, options.files.get(name)) for name in FILE_NAMES)
+        revisions = tuple(self.catalogue.revisions.values())
+        return State(options.path, files, base_of(options), revisions, members, self._obstacle())
+
+    def _obstacle(self) -> str:
+        """Return why this cluster cannot distribute files, or an empty string."""
+        context = self.context
+        if not self._is_encrypted:
+            return NOT_ENCRYPTED
+        advice = "which cannot receive files. Finish the upgrade first."
+        if others := set(context.members) - context.aisexec_members:
+            return f"The cluster has corosync on {', '.join(node_names(context, others))}, {advice}"
+        return ""
+
+    def change(self, change: Change, answer: Callable[[Outcome], None]) -> None:
+        """Check or apply files on all members. `answer` is called once."""
+        if refusal := self._refusal(change):
+            answer(Outcome(Result.REFUSED, (refusal,)))
+            return
+
+        def on_end(outcome: Outcome) -> None:
+            self._round = None
+            answer(outcome)
+
+        proposal = Propose(self._outbox.next_serial(), change.files, change.allows_missing, change.is_check)
+        self._round = Round(self.context, self._definitions, proposal, self._send, on_end)
+        self._send(proposal)
+
+    def _refusal(self, change: Change) -> str:
+        options = self.context.options
+        if obstacle := self._obstacle():
+            return obstacle
+        if not _are_distinct_files(change.files):
+            return f"Only {' and '.join(FILE_NAMES)} can be applied, one of each."
+        if self._round is not None or not self._outbox.idle:
+            return "Another change or a membership change is in progress. Try again."
+        if change.base not in ("", base_of(options)):
+            return "The configuration has changed since this change was prepared. Run the command again."
+        revisions = self.catalogue.revisions | {
+            name: Revision(name, 0, text, options.files.get(name)) for name, text in change.files
+        }
+        if (size := len(codec.pack(Copy(tuple(revisions.values()))))) > PACKED_FILES_BYTES_MAX:
+            return (
+                f"The files and their previous versions compress to {size} bytes, and the limit is"
+                f" {PACKED_FILES_BYTES_MAX}. Copy the file to each node and reload instead."
+            )
+        return ""
+
+    # Messages.
+
+    def messages(self) -> Mapping[int, Message]:
+        handlers: dict[type, Callable[[int, Any], None]] = {
+            Propose: self._on_propose,
+            Verdict: self._on_verdict,
+            Commit: self._on_commit,
+            Installed: self._on_installed,
+            Offer: self._on_offer,
+            Want: self._on_want,
+            Copy: self._on_copy,
+        }
+        return {
+            number: Message(partial(self._on_message, kind, handlers[kind]), EXEC_HEADER.size)
+            for number, kind in enumerate(codec.FUNCTIONS)
+        }
+
+    def _on_message(self, kind: type, handler: Callable[[int, Any], None], sender: int, data: bytes) -> None:
+        if not self._is_encrypted and kind is not Propose:  # a proposal is answered with a refusal
+            return
+        try:
+            message: object = codec.unpack(kind, bytes(data[EXEC_HEADER.size :]))
+        except ValueError as error:
+            raise AnomalyError(str(error)) from None
+        handler(sender, message)
+
+    def _send(self, message: object) -> None:
+        body = codec.pack(message)
+        header = self.header(codec.FUNCTIONS.index(type(message)), EXEC_HEADER.size + len(body))
+        if not self._outbox.full:  # the proposer then times out
+            self._outbox.submit([EXEC_HEADER.pack(header) + body], safe=isinstance(message, Commit))
+
+    @property
+    def wants_token(self) -> bool:
+        return self._outbox.waits_for_room
+
+    def on_token_passed(self) -> None:
+        self._outbox.flush()
+
+    # The two phases of a change.
+
+    def _on_propose(self, sender: int, message: Propose) -> None:
+        if not _are_distinct_files(message.files):
+            raise AnomalyError("proposal of unknown configuration files")
+        if not self._is_encrypted:
+            self._send(Verdict(sender, message.serial, (NOT_ENCRYPTED,)))
+            return
+        self._proposals[sender] = proposal = Proposal(message)
+        files = self.catalogue.pending_files | dict(message.files)
+        strict = () if message.allows_missing else tuple(file.name for file in message.files)
+        task = FileTask(files, strict=strict)
+        self.context.read_configuration(partial(self._on_checked, sender, proposal), task)
+
+    def _on_checked(self, proposer: int, proposal: Proposal, result: ConfigResult) -> None:
+        if self._proposals.get(proposer) is not proposal:
+            return
+        context, serial = self.context, proposal.message.serial
+        proposal.checked = good = result.reconfiguration
+        if good is None:
+            self._send(Verdict(proposer, serial, _shortened(result.errors or ("the check has failed",))))
+            return
+        if context.links is not None and not proposal.message.is_check:
+            context.links.expect_key(good.options.crypto)  # the commit may be retransmitted with a new key
+        summary = pack_summary(summarise(good)).decode()
+        generation = max(self.catalogue.generation(*FILE_NAMES), self._definitions.generation)
+        warnings, changes = _shortened(good.warnings), _shortened(good.changes)
+        self._send(Verdict(proposer, serial, (), warnings, changes, summary, generation))
+
+    def _on_verdict(self, sender: int, message: Verdict) -> None:
+        own = self._proposals.get(self.context.nodeid)
+        if self._round is not None and own is not None and message.proposer == self.context.nodeid:
+            self._round.on_verdict(sender, message, own.checked)
+
+    def _on_commit(self, sender: int, message: Commit) -> None:
+        proposal = self._proposals.get(sender)
+        if proposal is None or proposal.message.serial != message.serial or proposal.checked is None:
+            return
+        self._proposals.clear()
+        previous, files = dict(message.previous), proposal.message.files
+        names, by = " and ".join(file.name for file in files), node_names(self.context, [sender])[0]
+        self.context.log(LOG_NOTICE, f"Applying a new {names}, as root on {by} has requested")
+        for name, text in files:
+            if previous.get(name) == text and name in self.catalogue.revisions:
+                previous[name] = self.catalogue.revisions[name].previous  # applying twice keeps the rollback
+        self.catalogue.adopt([Revision(n, message.generation, text, previous.get(n)) for n, text in files])
+        if self._round is not None:
+            self._round.on_commit(sender, message)
+        self._load(proposal.checked)
+
+    def _load(self, new: Reconfiguration) -> None:
+        revision = self.catalogue.revisions.get(AMF_CONF)
+        is_committed = revision is not None and revision.text == new.options.files.get(AMF_CONF)
+        self._definitions.reload(new, self.catalogue.generation(AMF_CONF) if is_committed else 0)
+
+    def _report_installed(self, generation: int, problem: str) -> None:
+        if self._is_encrypted:
+            self._send(Installed(generation, problem[:REPORT_LINE_MAX]))
+
+    def _on_installed(self, sender: int, message: Installed) -> None:
+        if self._round is not None:
+            self._round.on_installed(sender, message)
+
+    # Nodes that have missed a change.
+
+    def on_configuration(self, change: Configuration) -> None:
+        self._outbox.closed = True
+        self._proposals, self._offered, self._wanted = {}, {}, {}
+        self._is_copy_in_flight = False
+        if self._round is not None:
+            self._round.on_membership_changed()
+
+    def on_synchronised(self) -> None:
+        self._outbox.closed = False
+        self._outbox.flush()
+        catalogue = self.catalogue
+        held = [
+            Held(name, catalogue.generation(name), catalogue.is_current(name)) for name in catalogue.revisions
+        ]
+        if held and self._is_encrypted:
+            self._send(Offer(tuple(held)))
+
+    def _on_offer(self, sender: int, message: Offer) -> None:
+        wanted = {}
+        for name, generation, is_current in (one for one in message.held if one.name in FILE_NAMES):
+            self._offered[name] = max(self._offered.get(name, 0), generation)
+            if is_current and generation > max(self.catalogue.generation(name), self._wanted.get(name, 0)):
+                wanted[name] = generation
+        if wanted:
+            self._wanted |= wanted
+            self._send(Want(sender))
+
+    def _on_want(self, sender: int, message: Want) -> None:
+        if message.donor == self.context.nodeid and not self._is_copy_in_flight:
+            self._is_copy_in_flight = True
+            revisions = self.catalogue.revisions.values()
+            self._send(Copy(tuple(one for one in revisions if self.catalogue.is_current(one.name))))
+
+    def _on_copy(self, sender: int, message: Copy) -> None:
+        self._is_copy_in_flight &= sender != self.context.nodeid
+        newer = [
+            one
+            for one in message.revisions
+            if one.name in FILE_NAMES
+            and self.catalogue.generation(one.name) < one.generation >= self._offered.get(one.name, 0)
+        ]
+        if newer:
+            self.catalogue.adopt(newer)
+
+
+def _are_distinct_files(files: tuple[File, ...]) -> bool:
+    return 0 < len(files) == len({file.name for file in files} & set(FILE_NAMES))
+
+
+def _shortened(lines: Iterable[str]) -> tuple[str, ...]:
+    found = [line[:REPORT_LINE_MAX] for line in lines]
+    more = len(found) - REPORT_LINES_MAX
+    return (*found[:REPORT_LINES_MAX], *([f"and {more} more"] if more > 0 else []))

@@ -1,0 +1,1 @@
+"""The services that corosync has too, with the same messages."""

@@ -1,0 +1,545 @@
+"""The checkpoint service (SA Forum B.01.01): client data that is replicated on all nodes.
+
+Every change is an operation in the total order. All nodes apply it, and the node of the requesting client
+then answers. Reads are answered from the local copy. The guarantees are in docs/programming/checkpoints.md
+and the protocol is in docs/protocol/services.md.
+
+    requests, queries, user       client requests and connections
+    outbox                        this node's operations in flight
+    state, registry, ops          checkpoints, and the effect of operations on them
+    expiry                        expiration and retention timers
+    heads, sync, merge, adoption  merging after a ring change
+    quorum                        which changes were made under quorum
+    transfer, receiver            state transfer to nodes with an incomplete copy
+    persistence, records          durable checkpoints
+    messages, codec               the messages and their encodings
+    limits                        limits and their configuration keys
+    _overwrites, _reads, _state   compiled fast paths
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import ClassVar, cast
+
+from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.data.ckpt import codec
+from aisexec.services.data.ckpt._overwrites import OverwriteMessages, OverwriteRequests
+from aisexec.services.data.ckpt._reads import ReadRequests
+from aisexec.services.data.ckpt.adoption import adopt
+from aisexec.services.data.ckpt.codec import AT, CKPT_OP, unpack_operation
+from aisexec.services.data.ckpt.expiry import Expiry
+from aisexec.services.data.ckpt.heads import all_heads
+from aisexec.services.data.ckpt.limits import CKPT_CONFLICTS_LOGGED_MAX, read_guarantee, read_limits
+from aisexec.services.data.ckpt.messages import (
+    SERVICE,
+    CheckpointId,
+    Digest,
+    Function,
+    Head,
+    OperationHeader,
+    epoch_of,
+)
+from aisexec.services.data.ckpt.ops import NOT_EXIST, OPERATIONS, Operation, new_expiration
+from aisexec.services.data.ckpt.outbox import Outbox, Undecided
+from aisexec.services.data.ckpt.persistence import Persistence, is_being_transferred
+from aisexec.services.data.ckpt.quorum import Quorum
+from aisexec.services.data.ckpt.registry import Registry
+from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec.services.data.ckpt.sync import Exchange
+from aisexec.services.data.ckpt.transfer import Transfer
+from aisexec.services.durable.engine import Durable
+from aisexec.totem.types import LOG_WARNING, Configuration, RingId
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import (
+    CALLS,
+    CKPT_OPEN_REQUEST,
+    CKPT_RETENTION_REQUEST,
+    CKPT_UNLINK_REQUEST,
+    SERVICE_NAME,
+    CkptOpenFlag,
+    CkptRequest,
+)
+from aisexec_ipc.layouts.sa import SaName, name_of
+
+# Operations on sections are the hot path, so their header is decoded without building an OperationHeader.
+_op_head = CKPT_OP.struct.unpack_from
+
+BARE = frozenset({CkptRequest.CHECKPOINT_CLOSE, Function.EXPIRE_SECTIONS, Function.EXPIRE_CHECKPOINT})
+"""Operations whose header is not followed by a client request."""
+
+EXPIRING = frozenset({CkptRequest.SECTION_CREATE, CkptRequest.EXPIRATION_TIME_SET})
+"""Operations that set an expiration time."""
+
+
+class Ckpt(Service):
+    """The checkpoint service of one node."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec checkpoint service B.01.01"
+    subsystem: ClassVar[str] = "CKPT"
+    socket: ClassVar[str | None] = SERVICE_NAME
+    syncs: ClassVar[bool] = True
+
+    def __init__(self, context: Context, durable: Durable | None = None) -> None:
+        super().__init__(context)
+        self.registry = Registry()
+        self._outbox = Outbox(context)
+        self._requests = Requests(context, self.registry, self._outbox, read_limits(context.map))
+        self._outbox.safe = read_guarantee(context.map)
+        self._expiry = Expiry(context, self.registry.table, self._submit_expiry)
+        self._transfer = Transfer(context, self.registry, self._outbox, self._expiry, self._on_transferred)
+        self._sender, self._receiver = self._transfer.sender, self._transfer.receiver
+        self._requests.on_client_waiting = self._transfer.on_client_waiting
+        self._persistence: Persistence | None = None
+        """The persistence layer, or None if the node has no durable-state service."""
+        if durable is not None:
+            self._persistence = self._requests.persistence = Persistence(
+                context, self.registry, self._outbox, durable, self._answer_deferred, self._requests.retry
+            )
+        self._quorum = Quorum(context, self.registry)
+        self._exchange = Exchange(context, RingId(0, 0))
+        self._merging: Iterator[bool] | None = None
+        self._ring_seq = 0
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Durable | None", others.get(Durable.id)))
+
+    def counters(self) -> Mapping[str, int]:
+        return {
+            "checkpoints": len(self.registry.table),
+            "sections": self.registry.sections,
+            "bytes": self.registry.bytes,
+            "operations_under_way": len(self._outbox),
+            "operations_repeated": self._outbox.repeated,
+            "requests_put_off": self._requests.deferred,
+            "checkpoints_incomplete": len(self._receiver.incomplete),
+            "bytes_sent_to_joined_nodes": self._sender.bytes_sent,
+        }
+
+    # ------------------------------------------------------------- clients
+
+    def requests(self) -> Mapping[int, Request]:
+        """Return the handlers of all saCkpt calls. Overwrites and reads try a compiled fast path first."""
+        table = dict(self._requests.table())
+        plain = table[CkptRequest.OVERWRITE]
+        quick = OverwriteRequests(
+            self.context, self._requests, self.registry, self._outbox, plain.handler
+        )
+        table[CkptRequest.OVERWRITE] = plain._replace(handler=quick)
+        plain = table[CkptRequest.READ]
+        reads = ReadRequests(self.context, self._requests, plain.handler)
+        table[CkptRequest.READ] = plain._replace(handler=reads)
+        return table
+
+    def on_connected(self, client: Client) -> None:
+        self._requests.connected(client)
+
+    def on_disconnected(self, client: Client) -> None:
+        self._requests.disconnected(client)
+
+    @property
+    def wants_token(self) -> bool:
+        if self._outbox.closed:
+            return False
+        if self._outbox.waits_for_room or self._sender.waits_for_room or self._receiver.waits_for_room:
+            return True
+        return self._quorum.wants_token
+
+    def on_token_passed(self) -> None:
+        if not self.wants_token:
+            return
+        self._quorum.announce()
+        self._outbox.flush()
+        if self._receiver.waits_for_room:
+            self._receiver.advance()
+        if self._sender.waits_for_room:
+            self._sender.send_next()
+
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        self._requests.limits = read_limits(self.context.map)
+        self._outbox.safe = read_guarantee(self.context.map)
+
+    def on_quorum_changed(self) -> None:
+        self._quorum.announce()
+
+    # ------------------------------------------------------------- executive messages
+
+    def messages(self) -> Mapping[int, Message]:
+        handlers: dict[int, Callable[[int, bytes], None]] = {
+            function: self._section_handler(function, operation) for function, operation in OPERATIONS.items()
+        }
+        handlers |= {
+            CkptRequest.CHECKPOINT_OPEN: self._on_open,
+            CkptRequest.CHECKPOINT_OPEN_ASYNC: self._on_open,
+            CkptRequest.CHECKPOINT_CLOSE: self._on_close,
+            CkptRequest.CHECKPOINT_UNLINK: self._on_unlink,
+            CkptRequest.RETENTION_DURATION_SET: self._on_retention_set,
+            CkptRequest.ACTIVE_REPLICA_SET: self._on_active_replica_set,
+            Function.EXPIRE_CHECKPOINT: self._on_expire_checkpoint,
+        }
+        handlers[CkptRequest.OVERWRITE] = OverwriteMessages(
+            self.context, self._requests, self.registry, self._outbox, handlers[CkptRequest.OVERWRITE]
+        )
+        table = {number: Message(handler, _size(number)) for number, handler in handlers.items()}
+        table[Function.SYNC] = Message(self._on_sync_part, codec.CKPT_SYNC_PART.size)
+        table[Function.QUORUM] = Message(self._quorum.on_message, codec.CKPT_QUORUM.size)
+        return {**table, **self._transfer.messages()}
+
+    def _section_handler(self, function: int, operation: Operation) -> Callable[[int, bytes], None]:
+        """Return the message handler that applies an operation on sections."""
+        here = self.context.nodeid
+        registry, outbox, requests = self.registry, self._outbox, self._requests
+        find = registry.table.get
+        expires = function in EXPIRING
+
+        def handle(nodeid: int, message: bytes) -> None:
+            _, _, creator, epoch, created, serial, time = _op_head(message)
+            checkpoint = find((creator, created))
+            if checkpoint is None or epoch != outbox.epoch or nodeid in checkpoint.missing_on:
+                self._discard(nodeid, serial)
+                return
+            persistence = self._persistence if checkpoint.durable else None
+            if persistence is not None and not persistence.is_writable:
+                self._answer_now(nodeid, serial, CsError.TRY_AGAIN)
+                return
+            if checkpoint.incoming is not None and self._hold(checkpoint, function, nodeid, message):
+                if persistence is not None:
+                    persistence.changed(checkpoint)
+                return
+            error: CsError
+            detail: int | bytes
+            if checkpoint.inactive:
+                error, detail = NOT_EXIST
+            else:
+                used, sections = checkpoint.used, len(checkpoint.sections)
+                error, detail = operation(checkpoint, message, nodeid, serial, time)
+                registry.bytes += checkpoint.used - used
+                registry.sections += len(checkpoint.sections) - sections
+                if expires and error is CsError.OK:
+                    self._expiry.watch_section(checkpoint, *new_expiration(message, detail))
+                elif function == Function.EXPIRE_SECTIONS:
+                    self._expiry.watch_again(checkpoint)
+            if persistence is not None:
+                persistence.on_applied(checkpoint, function, message, error, detail)
+            if nodeid == here and (pending := outbox.pop(serial)) is not None:
+                if outbox.transitional and error is CsError.OK:
+                    durable = persistence is not None
+                    outbox.undecided.append(Undecided(pending, serial, checkpoint.id, detail, durable))
+                elif persistence is not None:
+                    persistence.wait(Undecided(pending, serial, checkpoint.id, detail, durable=True), error)
+                else:
+                    requests.on_applied(pending, error, detail)
+
+        return handle
+
+    def _hold(self, checkpoint: Checkpoint, function: int, nodeid: int, message: bytes) -> bool:
+        """Buffer an operation and return True if the checkpoint's section index has not arrived yet."""
+        incoming = checkpoint.incoming
+        assert incoming is not None
+        if incoming.has_index:
+            incoming.note(len(message))
+            return False
+        if not checkpoint.inactive:
+            incoming.hold(function, nodeid, message)
+        return True
+
+    def _discard(self, nodeid: int, serial: int) -> None:
+        """Discard a delivered operation.
+
+        If this node sent the operation, resend it, or fail it if its checkpoint no longer exists.
+        """
+        pending = self._outbox.pop(serial) if nodeid == self.context.nodeid else None
+        if pending is None:
+            return
+        checkpoint = pending.checkpoint
+        table = self.registry.table
+        if checkpoint is None or self._outbox.epoch < 0 or table.get(checkpoint.id) is checkpoint:
+            self._outbox.repeat(pending)
+        else:
+            self._requests.on_applied(pending, CsError.NOT_EXIST)
+
+    def _target(self, nodeid: int, message: bytes) -> tuple[Checkpoint | None, OperationHeader]:
+        """Return an operation's checkpoint (None if the operation was discarded) and its header."""
+        operation = unpack_operation(message)
+        checkpoint = self.registry.table.get(operation.checkpoint)
+        if operation.epoch != self._outbox.epoch or checkpoint is None:
+            self._discard(nodeid, operation.serial)
+            return None, operation
+        return checkpoint, operation
+
+    def _answer_now(
+        self, nodeid: int, serial: int, error: CsError = CsError.OK, opened: Checkpoint | None = None
+    ) -> None:
+        """Answer the client at once, even during a ring change.
+
+        Opens and closes are never rolled back, because each node reports its own open counts in the next
+        sync.
+        """
+        if nodeid == self.context.nodeid and (pending := self._outbox.pop(serial)) is not None:
+            self._requests.on_applied(pending, error, opened=opened)
+
+    def _answer_when_safe(
+        self, nodeid: int, serial: int, error: CsError, checkpoint: Checkpoint | None
+    ) -> None:
+        """Answer a change to a checkpoint's metadata, as soon as that change can no longer be rolled back."""
+        outbox = self._outbox
+        persistence = self._persistence if checkpoint is not None and checkpoint.durable else None
+        is_safe = not outbox.transitional and persistence is None
+        if checkpoint is None or error is not CsError.OK or is_safe:
+            self._answer_now(nodeid, serial, error)
+        elif nodeid == self.context.nodeid and (pending := outbox.pop(serial)) is not None:
+            one = Undecided(pending, serial, checkpoint.id, durable=persistence is not None)
+            if persistence is None or outbox.transitional:
+                outbox.undecided.append(one)
+            else:
+                persistence.wait(one)
+
+    def _answer_deferred(self, one: Undecided, error: CsError) -> None:
+        """Answer the client of a durable operation, once the operation has been committed or refused."""
+        opened = self.registry.table.get(one.changed) if one.creates else None
+        self._requests.on_applied(one.pending, error, one.detail, opened=opened)
+
+    def _is_frozen(self, checkpoint: Checkpoint | None) -> bool:
+        """Return True if the checkpoint is durable and durable state is unavailable."""
+        if checkpoint is None or not checkpoint.durable or self._persistence is None:
+            return False
+        return not self._persistence.is_writable
+
+    def _on_open(self, nodeid: int, message: bytes) -> None:
+        operation, request = unpack_operation(message), CKPT_OPEN_REQUEST.unpack(message, AT)
+        if operation.epoch != self._outbox.epoch:
+            self._discard(nodeid, operation.serial)
+            return
+        ident, name = CheckpointId(nodeid, operation.serial), _name_in(request.name)
+        durable = bool(request.open_flags & CkptOpenFlag.DURABLE)
+        persistence = self._persistence if durable else None
+        known = self.registry.table.named(name)
+        if persistence is not None and self._cannot_be_durable_now(persistence, known):
+            self._answer_now(nodeid, operation.serial, CsError.TRY_AGAIN)
+            return
+        error, opened = self.registry.open(
+            ident, name, request.open_flags, request.attributes, operation.time
+        )
+        if persistence is None or opened is None or opened.durable:
+            self._answer_now(nodeid, operation.serial, error, opened)
+            return
+        if opened is known:
+            # Advance the version, so that a deletion in another partition does not remove the checkpoint.
+            opened.version[nodeid] = operation.serial
+        persistence.add(opened)
+        if opened is known or nodeid != self.context.nodeid:
+            self._answer_now(nodeid, operation.serial, error, opened)
+        elif (pending := self._outbox.pop(operation.serial)) is not None:
+            one = Undecided(pending, operation.serial, opened.id, durable=True, creates=True)
+            if self._outbox.transitional:
+                self._outbox.undecided.append(one)
+            else:
+                persistence.wait(one)
+
+    def _cannot_be_durable_now(self, persistence: Persistence, known: Checkpoint | None) -> bool:
+        if known is not None and known.durable:
+            return False
+        return not persistence.is_writable or is_being_transferred(known)
+
+    def _on_close(self, nodeid: int, message: bytes) -> None:
+        checkpoint, operation = self._target(nodeid, message)
+        if checkpoint is not None:
+            self.registry.close(checkpoint, nodeid, operation.serial, self.context.now)
+            self._expiry.watch_idle(checkpoint)
+            self._answer_now(nodeid, operation.serial)
+
+    def _on_unlink(self, nodeid: int, message: bytes) -> None:
+        operation, request = unpack_operation(message), CKPT_UNLINK_REQUEST.unpack(message, AT)
+        if operation.epoch != self._outbox.epoch:
+            self._discard(nodeid, operation.serial)
+            return
+        name = _name_in(request.name)
+        checkpoint = self.registry.table.named(name)
+        if self._is_frozen(checkpoint):
+            self._answer_now(nodeid, operation.serial, CsError.TRY_AGAIN)
+            return
+        error = self.registry.unlink(name, nodeid, operation.serial, operation.time)
+        persistence = self._persistence
+        if persistence is not None and checkpoint is not None and checkpoint.durable and checkpoint.opens:
+            persistence.changed(checkpoint)
+        self._answer_when_safe(nodeid, operation.serial, error, checkpoint)
+
+    def _on_retention_set(self, nodeid: int, message: bytes) -> None:
+        duration = CKPT_RETENTION_REQUEST.unpack(message, AT).retention_duration
+        checkpoint, operation = self._target(nodeid, message)
+        if self._is_frozen(checkpoint):
+            self._answer_now(nodeid, operation.serial, CsError.TRY_AGAIN)
+        elif checkpoint is not None:
+            error = self.registry.set_retention(checkpoint, duration, nodeid, operation.serial)
+            if self._persistence is not None and checkpoint.durable:
+                self._persistence.changed(checkpoint)
+            self._answer_when_safe(nodeid, operation.serial, error, checkpoint)
+
+    def _on_active_replica_set(self, nodeid: int, message: bytes) -> None:
+        checkpoint, operation = self._target(nodeid, message)
+        if checkpoint is not None:
+            error = self.registry.set_active(checkpoint, nodeid, operation.serial)
+            self._answer_when_safe(nodeid, operation.serial, error, checkpoint)
+
+    def _on_expire_checkpoint(self, nodeid: int, message: bytes) -> None:
+        checkpoint, _ = self._target(nodeid, message)
+        if checkpoint is None or checkpoint.idle_since is None or self._is_frozen(checkpoint):
+            return
+        if checkpoint.idle_mark == codec.unpack_idle_mark(message):
+            self.registry.remove(checkpoint)
+
+    def _submit_expiry(self, checkpoint: Checkpoint, function: Function, body: bytes) -> None:
+        """Multicast an expiry operation, bypassing the outbox. `Expiry` resends it if necessary."""
+        if self._outbox.closed or (function is Function.EXPIRE_CHECKPOINT and self.registry.keeps_idle):
+            return
+        if self._is_frozen(checkpoint):
+            return
+        serial, time = self._outbox.next_serial(), self.context.wall_time
+        header = codec.pack_operation(function, checkpoint.id, self._outbox.epoch, serial, time, len(body))
+        self.context.multicast([header, body])
+
+    def _on_transferred(self, checkpoint: Checkpoint) -> None:
+        """Serve the clients that were waiting for a checkpoint's transfer to this node."""
+        waiting, checkpoint.waiting = sorted(checkpoint.waiting), set()
+        self._requests.retry(waiting)
+        if self._persistence is not None and checkpoint.durable:
+            self._persistence.on_transfer_complete()
+
+    # ------------------------------------------------------------- synchronisation
+
+    def on_configuration(self, change: Configuration) -> None:
+        """Handle a ring change. Until the next sync ends, members may deliver different operations."""
+        self._quorum.end()
+        self._outbox.transitional = True
+        if self._persistence is not None:
+            self._persistence.stop()
+
+    def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
+        """Block all operations until the nodes have merged their checkpoints."""
+        self._outbox.closed, self._outbox.epoch = True, -1
+        self._exchange = Exchange(self.context, ring_id)
+        self._merging = None
+        self._ring_seq = ring_id.seq
+        self._sender.stop()
+
+    def sync_process(self) -> bool:
+        """Exchange checkpoint digests and metadata, then merge. Each call does a bounded amount of work."""
+        if self._merging is None:
+            sent = self._exchange.advance(self._heads, self._digest)
+            if not sent or not self._exchange.is_complete:
+                return False
+            self._merging = self._merge_steps()
+        if not next(self._merging, True):
+            return False
+        self._merging = None
+        return True
+
+    def _heads(self) -> Iterator[Head]:
+        table: Iterable[Checkpoint] = self.registry.table
+        if self._persistence is not None and not self._persistence.is_authoritative:
+            table = [one for one in table if not one.durable]
+        return all_heads(table, self.registry.tombstones.values(), self.context.now)
+
+    def _digest(self, hashed: bytes, changes: bytes) -> Digest:
+        here = self.context.nodeid
+        opens = {one.id: one.opens[here] for one in self.registry.table if here in one.opens}
+        serial, members = self._outbox.next_serial(), self.context.members_with(SERVICE)
+        return Digest(hashed, serial, members, opens, self.context.quorate, changes)
+
+    def _on_sync_part(self, nodeid: int, message: bytes) -> None:
+        self._exchange.on_message(nodeid, message)
+
+    def _merge_steps(self) -> Iterator[bool]:
+        """Merge in short steps, so as not to delay the token. Yields False between the steps."""
+        for warning in self._exchange.read_heads():
+            if warning is not None:
+                self.context.log(LOG_WARNING, warning)
+            yield False
+        result, aisexec_members = self._exchange.decide(), self._exchange.members
+        yield False
+        here, table = self.context.nodeid, self.registry.table
+        self._quorum.decide(self._exchange.quorate)
+        if self._persistence is not None and result.agreed is not None:
+            self._persistence.drop_unless_authoritative()
+        if result.agreed is None:
+            self._outbox.decide({kept.head.id: kept.head.version for kept in result.kept})
+        mark = self._ring_seq
+        adopt(self.registry, result, nodeid=here, members=aisexec_members, mark=mark, now=self.context.now)
+        self._log_conflicts(result.warnings)
+        self._redirect(result.moved)
+        yield False
+        self._expiry.aisexec_members = aisexec_members
+        for checkpoint in table:
+            self._outbox.skip_serials(checkpoint.version.get(here, 0))
+            if checkpoint.watched:
+                self._expiry.watch_idle(checkpoint)
+            else:
+                self._expiry.watch_all(checkpoint)
+        self._outbox.epoch = epoch_of(mark)
+        incomplete = [checkpoint for checkpoint in table if checkpoint.incoming is not None]
+        self._receiver.restart(incomplete, self._outbox.epoch)
+
+    def _log_conflicts(self, warnings: Sequence[str]) -> None:
+        for warning in warnings[:CKPT_CONFLICTS_LOGGED_MAX]:
+            self.context.log(LOG_WARNING, warning)
+        if len(warnings) > CKPT_CONFLICTS_LOGGED_MAX:
+            self.context.log(
+                LOG_WARNING, f"{len(warnings) - CKPT_CONFLICTS_LOGGED_MAX} more merge conflicts not logged"
+            )
+
+    def _redirect(self, moved: Mapping[CheckpointId, CheckpointId]) -> None:
+        """Update client handles and pending operations whose checkpoint the merge has replaced."""
+        table = self.registry.table
+
+        def successor(old: Checkpoint | None) -> Checkpoint | None:
+            return None if old is None else table.get(_last(moved, old.id))
+
+        for user in self._requests.users.values():
+            for handle in user.handles.values():
+                handle.checkpoint = successor(handle.checkpoint)
+        for pending in list(self._outbox):
+            if pending.checkpoint is not None:
+                pending.checkpoint = successor(pending.checkpoint)
+                if pending.checkpoint is None:
+                    self._outbox.drop(pending)
+                    self._requests.on_applied(pending, CsError.NOT_EXIST)
+
+    def on_synchronised(self) -> None:
+        """Answer the operations that survived the merge, and resume normal traffic."""
+        self._quorum.begin(self._ring_seq, self._exchange.quorate)
+        undecided, self._outbox.undecided = self._outbox.undecided, []
+        self._outbox.closed = self._outbox.transitional = False
+        for one in undecided:
+            if one.durable and self._persistence is not None:
+                self._persistence.wait(one)
+            else:
+                self._requests.on_applied(one.pending, CsError.OK, one.detail)
+        self._outbox.flush()
+        self._requests.retry(list(self._requests.users))
+        self._receiver.advance()
+
+
+def _size(function: int) -> int:
+    """Return the minimum size of an operation: its header, and the client's request if it has one."""
+    if function in BARE:
+        return CKPT_OP.size
+    return CKPT_OP.size + CALLS[CkptRequest(function)].request.size
+
+
+def _last(moved: Mapping[CheckpointId, CheckpointId], ident: CheckpointId) -> CheckpointId:
+    for _ in moved:
+        if ident not in moved:
+            break
+        ident = moved[ident]
+    return ident
+
+
+def _name_in(name: SaName) -> bytes:
+    try:
+        return name_of(name)
+    except ValueError as error:
+        raise AnomalyError(str(error)) from None

@@ -1,0 +1,128 @@
+"""Tracks this node's operations until they are applied, and resends those that were discarded.
+
+All nodes discard an operation that is delivered during a merge, or whose sender has an incomplete copy of the
+checkpoint. The client does not notice the resend.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from aisexec.services.base.serials import next_serial
+from aisexec.services.base.service import Context
+from aisexec.services.data.ckpt._state import OutboxState
+from aisexec.services.data.ckpt.codec import pack_operation
+from aisexec.services.data.ckpt.messages import NO_CHECKPOINT, CheckpointId, Version
+from aisexec.services.data.ckpt.user import Pending
+from aisexec_ipc.layouts.ckpt import CkptRequest
+
+
+class Undecided(NamedTuple):
+    """An applied operation whose answer is held back, because a merge may still roll it back."""
+
+    pending: Pending
+    serial: int
+    changed: CheckpointId
+    detail: int | bytes = 0
+    durable: bool = False
+    """True if the answer must also wait until the change is committed."""
+    creates: bool = False
+    """True if the operation is an open that created the checkpoint."""
+
+    def is_included_in(self, chosen: Mapping[CheckpointId, Version], nodeid: int) -> bool:
+        """Return True if the operation survives a merge. `chosen` has each kept checkpoint's version."""
+        version = chosen.get(self.changed)
+        if version is None:
+            return self.pending.function == CkptRequest.CHECKPOINT_UNLINK
+        return version.get(nodeid, 0) >= self.serial
+
+
+SAFE = frozenset({CkptRequest.SYNCHRONIZE, CkptRequest.SYNCHRONIZE_ASYNC})
+"""Operations that always use safe delivery, so that they apply only once all nodes have received them."""
+
+
+class Outbox(OutboxState):
+    """The operations that this node has submitted and not yet answered."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.last_serial = 0
+        self.sent = {}
+        self.unsent = deque()
+        self.closed = True
+        self.epoch = -1
+        self.safe = False
+        self.repeated = 0
+        self.transitional = False
+        self.undecided: list[Undecided] = []
+
+    def __iter__(self) -> Iterator[Pending]:
+        yield from self.sent.values()
+        yield from self.unsent
+
+    def __len__(self) -> int:
+        return len(self.sent) + len(self.unsent)
+
+    @property
+    def waits_for_room(self) -> bool:
+        """True if operations are waiting only for room in the send queue."""
+        return bool(self.unsent) and not self.closed
+
+    def next_serial(self) -> int:
+        """Return a new serial number: see aisexec.services.base.serials."""
+        self.last_serial = next_serial(self.last_serial, self._context.wall_time)
+        return self.last_serial
+
+    def skip_serials(self, upto: int) -> None:
+        """Make sure that future serial numbers exceed `upto`, even if the clock has been set back."""
+        self.last_serial = max(self.last_serial, upto)
+
+    def submit(self, pending: Pending) -> None:
+        """Multicast an operation now, or queue it until that is possible."""
+        if self.unsent or self.closed or not self._send(pending):
+            self.unsent.append(pending)
+            if not self.closed:
+                self._context.want_token()
+
+    def _send(self, pending: Pending) -> bool:
+        assert not self.closed
+        wall_time = self._context.wall_time
+        serial = self.last_serial = next_serial(self.last_serial, wall_time)
+        checkpoint, request, function = pending.checkpoint, pending.request, pending.function
+        ident = NO_CHECKPOINT if checkpoint is None else checkpoint.id
+        head = pack_operation(function, ident, self.epoch, serial, wall_time, len(request))
+        if not self._context.multicast((head, request), safe=self.safe or function in SAFE):
+            return False
+        self.sent[serial] = pending
+        return True
+
+    def flush(self) -> None:
+        """Multicast queued operations while the send queue has room."""
+        while self.waits_for_room and self._send(self.unsent[0]):
+            self.unsent.popleft()
+
+    def pop(self, serial: int) -> Pending | None:
+        """Remove and return the operation with this serial number, or None if it is unknown."""
+        return self.sent.pop(serial, None)
+
+    def repeat(self, pending: Pending) -> None:
+        """Resend an operation that was discarded or rolled back."""
+        self.repeated += 1
+        self.submit(pending)
+
+    def decide(self, chosen: Mapping[CheckpointId, Version]) -> None:
+        """Resend the unanswered operations that a merge has rolled back. `chosen` holds the kept versions."""
+        undecided, self.undecided = self.undecided, []
+        for one in undecided:
+            if one.is_included_in(chosen, self._context.nodeid):
+                self.undecided.append(one)
+            else:
+                self.repeat(one.pending)
+
+    def drop(self, pending: Pending) -> None:
+        """Forget an operation whose checkpoint no longer exists."""
+        self.sent = {serial: one for serial, one in self.sent.items() if one is not pending}
+        if pending in self.unsent:
+            self.unsent.remove(pending)

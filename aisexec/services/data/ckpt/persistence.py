@@ -1,0 +1,335 @@
+"""Writes durable checkpoints to the journal, and delays answers until changes are committed."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from typing import ClassVar, Final, NamedTuple
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.ckpt.messages import CheckpointId
+from aisexec.services.data.ckpt.outbox import Outbox, Undecided
+from aisexec.services.data.ckpt.records import (
+    PREFIX,
+    head_key,
+    load_checkpoints,
+    pack_section,
+    pack_stored_head,
+    parse_key,
+    patches,
+    section_key,
+    touched,
+)
+from aisexec.services.data.ckpt.registry import Registry
+from aisexec.services.data.ckpt.state import Checkpoint
+from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+
+NOTHING: Final = (0, -1)
+"""A (revision, expiration) pair that matches no section. It marks a journal entry as invalid."""
+
+PART: Final = 4
+"""A write to at most 1/PART of a section is journalled as a patch. Larger writes rewrite the section."""
+
+COMPARED_AT_ONCE: Final = 256
+"""Number of sections that `compare` handles between two checks of the disk's backlog."""
+
+
+class Waiting(NamedTuple):
+    """An answer that is held back until the change at `position` is committed."""
+
+    position: int
+    one: Undecided
+    error: CsError
+
+
+def is_being_transferred(checkpoint: Checkpoint | None) -> bool:
+    """Return True if a non-durable checkpoint is still being transferred to some node.
+
+    Such a checkpoint cannot be made durable yet, because that node has already reported that its disk is
+    complete.
+    """
+    return checkpoint is not None and not checkpoint.durable and bool(checkpoint.missing_on)
+
+
+class Persistence(BasePersistence):
+    """Persists durable checkpoints. Implements aisexec.services.durable.owner.Owner."""
+
+    prefix: ClassVar[bytes] = PREFIX
+    setting: ClassVar[str] = "ckpt.durable"
+
+    def __init__(
+        self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
+        answer: Callable[[Undecided, CsError], None], retry: Callable[[list[int]], None],
+    ) -> None:  # fmt: skip
+        """Join the durable-state service. `answer` responds to a client; `retry` serves deferred reads."""
+        super().__init__(context, service)
+        self._registry = registry
+        self._outbox = outbox
+        self._answer = answer
+        self._retry = retry
+        self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
+        """The revision and expiration of each section as the journal has it."""
+        self._heads: dict[CheckpointId, bytes] = {}
+        self._changed: dict[CheckpointId, Checkpoint] = {}
+        """The checkpoints whose metadata must be written to the journal at the end of the batch."""
+        self._packed: tuple[tuple[bytes, int, int], bytes] = (b"", 0, 0), b""
+        """The last section encoded, cached because the journal reads a long value many times."""
+        self._waiting: deque[Waiting] = deque()
+        self._readers: deque[tuple[int, int]] = deque()
+        """The deferred reads, as pairs of the position that must be committed and the client's id."""
+        self._was_writable = False
+        """True once durable state has been writable since the daemon started."""
+        registry.is_writable, registry.on_removed = lambda: service.is_writable, self.removed
+        service.join(self)
+
+    # Admission of client requests.
+
+    @property
+    def is_authoritative(self) -> bool:
+        """True if this node's durable checkpoints take part in the merge."""
+        return self._service.is_source
+
+    def drop_unless_authoritative(self) -> None:
+        """Drop the local durable checkpoints if this node's copies are not authoritative.
+
+        Called when all nodes' digests agree, which means that the authoritative nodes have no durable
+        checkpoints.
+        """
+        if not self.is_authoritative:
+            for one in self._registry.table:
+                if one.durable:
+                    self._registry.table.remove(one)
+            self._registry.count()
+            self._outbox.decide({one.id: one.version for one in self._registry.table})
+
+    def may_open(self, name: bytes) -> bool:
+        """Return True if a client may open this name as a durable checkpoint now."""
+        known = self._registry.table.named(name)
+        if self._service.is_writable and self._service.accepts_changes:
+            return not is_being_transferred(known)
+        self._service.want()
+        return known is not None and known.durable and self._was_writable
+
+    def may_change(self) -> bool:
+        """Return True if local clients may change durable checkpoints now."""
+        return self._service.accepts_changes
+
+    def may_read(self) -> bool:
+        """Return True if clients may read: the local copy has been current at least once since start-up."""
+        return self._was_writable
+
+    def waits(self, checkpoint: Checkpoint, client: int) -> bool:
+        """Defer a read and return True if the read could see an uncommitted change.
+
+        While durable state is unavailable, all reads are deferred, because any local data may be uncommitted.
+        """
+        changed_at = checkpoint.changed_at if self._service.is_writable else UNDECIDED
+        if changed_at <= self._service.stored:
+            return False
+        self._readers.append((changed_at, client))
+        return True
+
+    # Changes, in total order.
+
+    def on_applied(
+        self, checkpoint: Checkpoint, function: int, message: bytes, error: CsError, detail: int | bytes
+    ) -> None:
+        """Write a section operation to the journal.
+
+        A failed operation also advances the position, because some nodes cannot tell that it failed.
+        """
+        if self._outbox.transitional:
+            checkpoint.changed_at = UNDECIDED
+            return
+        if self._service.journal is not None and error is CsError.OK:
+            for key, offset, size in touched(function, message, detail):
+                self._write_part(checkpoint, key, offset, size)
+            self._changed[checkpoint.id] = checkpoint
+        checkpoint.changed_at = self._service.changed()
+
+    def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
+        """Write a section overwrite to the journal. Only the fast path calls this, never in a ring change."""
+        if self._service.journal is not None:
+            self._write_section(checkpoint, key)
+            self._changed[checkpoint.id] = checkpoint
+        checkpoint.changed_at = self._service.changed()
+
+    def changed(self, checkpoint: Checkpoint) -> None:
+        """Record a change to a checkpoint's metadata, or to a checkpoint that is still being fetched."""
+        if self._outbox.transitional:
+            checkpoint.changed_at = UNDECIDED
+            return
+        if self._service.journal is not None:
+            self._changed[checkpoint.id] = checkpoint
+        checkpoint.changed_at = self._service.changed()
+
+    def add(self, checkpoint: Checkpoint) -> None:
+        """Make a checkpoint durable."""
+        checkpoint.durable = True
+        if self._service.journal is not None and not self._outbox.transitional:
+            for _ in self._compare(checkpoint):
+                pass
+        self.changed(checkpoint)
+
+    def removed(self, checkpoint: Checkpoint) -> None:
+        """Delete a checkpoint from the journal. `on_resumed` may cause this during a ring change."""
+        if self._service.journal is not None and self._service.is_writable:
+            self._forget(checkpoint.id)
+        if not self._outbox.transitional and self._service.is_writable:
+            checkpoint.changed_at = self._service.changed()
+
+    # Answers.
+
+    def wait(self, one: Undecided, error: CsError = CsError.OK) -> None:
+        """Answer the client once all changes made so far are committed."""
+        position = self._service.position if self._service.is_writable else UNDECIDED
+        if position <= self._service.stored:
+            self._answer(one, error)
+        else:
+            self._waiting.append(Waiting(position, one, error))
+
+    def on_committed(self) -> None:
+        """Release the answers and reads whose changes are now committed."""
+        stored, waiting = self._service.stored, self._waiting
+        while waiting and waiting[0].position <= stored:
+            _, one, error = waiting.popleft()
+            self._answer(one, error)
+        readers = []
+        while self._readers and self._readers[0][0] <= stored:
+            readers.append(self._readers.popleft()[1])
+        if readers:
+            self._retry(readers)
+
+    def stop(self) -> None:
+        """Move the uncommitted operations to the outbox at a ring change. The merge decides which survive."""
+        waiting, self._waiting = self._waiting, deque()
+        self._readers.clear()  # all deferred requests are retried after the sync
+        for _, one, error in waiting:
+            if error is CsError.OK:
+                self._outbox.undecided.append(one)
+            else:
+                self._answer(one, error)
+
+    # The Owner interface.
+
+    @property
+    def needs_journal(self) -> bool:
+        return self.is_configured or any(c.durable for c in self._registry.table)
+
+    @property
+    def is_complete(self) -> bool:
+        return all(one.incoming is None for one in self._registry.table if one.durable)
+
+    def load(self, entries: Mapping[bytes, Buffer]) -> None:
+        for checkpoint in load_checkpoints(entries, self._context.now):
+            self._registry.table.add(checkpoint)
+            self._heads[checkpoint.id] = pack_stored_head(checkpoint)
+            self._written[checkpoint.id] = {
+                key: (section.revision, section.expiration) for key, section in checkpoint.sections.items()
+            }
+        self._registry.count()
+
+    def value_of(self, key: bytes) -> Buffer | None:
+        ident, section = parse_key(key)
+        checkpoint = self._registry.table.get(ident)
+        if section is None:
+            return self._heads.get(ident)
+        if section not in self._written.get(ident, ()):
+            return None
+        now = None if checkpoint is None else checkpoint.sections.get(section)
+        if now is not None and now.data is not None:
+            state = key, now.revision, now.expiration
+            if self._packed[0] != state:
+                self._packed = state, pack_section(now)
+            return self._packed[1]
+        # The section is about to be deleted or is being transferred, so its journal entry is invalid.
+        self._written[ident][section] = NOTHING
+        return b""
+
+    def finish_batch(self) -> None:
+        for checkpoint in self._changed.values():
+            self._write_head(checkpoint)
+        self._changed.clear()
+
+    def pause_retention(self, since: float) -> None:
+        for checkpoint in self._registry.table:
+            if checkpoint.durable and checkpoint.idle_since is not None:
+                checkpoint.idle_since += self._context.now - max(since, checkpoint.idle_since)
+
+    def on_resumed(self) -> None:
+        self._was_writable = True
+        position = self._service.position
+        for checkpoint in self._registry.table:
+            if checkpoint.durable:
+                checkpoint.changed_at = position
+                self._registry.update_retention(checkpoint, position, self._context.now)
+        self._waiting = deque(
+            entry._replace(position=position) if entry.position == UNDECIDED else entry
+            for entry in self._waiting
+        )
+        self._readers = deque((min(at, position), client) for at, client in self._readers)
+
+    def compare(self) -> Iterator[None]:
+        for ident in list(self._written.keys() | self._heads.keys()):
+            checkpoint = self._registry.table.get(ident)
+            if checkpoint is None or not checkpoint.durable:
+                self._forget(ident)
+                yield
+        for checkpoint in self._registry.table:
+            if checkpoint.durable:
+                yield from self._compare(checkpoint)
+
+    def _compare(self, checkpoint: Checkpoint) -> Iterator[None]:
+        written = self._written.setdefault(checkpoint.id, {})
+        for number, key in enumerate([*checkpoint.sections, *written]):
+            section = checkpoint.sections.get(key)
+            if section is None or written.get(key) != (section.revision, section.expiration):
+                self._write_section(checkpoint, key)
+            if number % COMPARED_AT_ONCE == COMPARED_AT_ONCE - 1:
+                yield
+        self._write_head(checkpoint)
+        yield
+
+    # Journal writes.
+
+    def _write_part(self, checkpoint: Checkpoint, key: bytes, offset: int, size: int) -> None:
+        journal, written = self._service.journal, self._written.setdefault(checkpoint.id, {})
+        assert journal is not None
+        section = checkpoint.sections.get(key)
+        known = journal.is_compared and written.get(key, NOTHING) != NOTHING
+        if section is None or not known or size * PART > section.size:
+            self._write_section(checkpoint, key)
+            return
+        written[key] = section.revision, section.expiration
+        for at, data in patches(section, offset, size):
+            journal.patch(section_key(checkpoint.id, key), at, data)
+
+    def _write_section(self, checkpoint: Checkpoint, key: bytes) -> None:
+        journal = self._service.journal
+        assert journal is not None
+        section, written = checkpoint.sections.get(key), self._written.setdefault(checkpoint.id, {})
+        if section is not None:
+            written[key] = section.revision, section.expiration
+            journal.put(section_key(checkpoint.id, key), pack_section(section))
+        elif written.pop(key, None) is not None:
+            journal.delete(section_key(checkpoint.id, key))
+
+    def _write_head(self, checkpoint: Checkpoint) -> None:
+        journal = self._service.journal
+        assert journal is not None
+        head = pack_stored_head(checkpoint)
+        if head != self._heads.get(checkpoint.id):
+            self._heads[checkpoint.id] = head
+            journal.put(head_key(checkpoint.id), head)
+
+    def _forget(self, ident: CheckpointId) -> None:
+        journal = self._service.journal
+        assert journal is not None
+        self._changed.pop(ident, None)
+        if self._heads.pop(ident, None) is not None:
+            journal.delete(head_key(ident))
+        for key in self._written.pop(ident, {}):
+            journal.delete(section_key(ident, key))

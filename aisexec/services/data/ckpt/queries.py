@@ -1,0 +1,150 @@
+"""Answers read-only requests from this node's copy of a checkpoint."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.ckpt.limits import (
+    CKPT_ITERATION_SECTIONS_MAX,
+    CKPT_ITERATIONS_PER_CLIENT_MAX,
+    CKPT_SECTIONS_PER_ANSWER_MAX,
+)
+from aisexec.services.data.ckpt.state import Checkpoint, Section
+from aisexec.services.data.ckpt.user import Iteration, User
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.ckpt import (
+    CKPT_CHECKPOINT_REQUEST,
+    CKPT_ITERATION_INITIALIZE_REQUEST,
+    CKPT_ITERATION_INITIALIZE_RESPONSE,
+    CKPT_READ_RESPONSE,
+    CKPT_READ_RESULT,
+    CKPT_STATUS_RESPONSE,
+    CKPT_VECTORS_REQUEST,
+    DATA_MAX,
+    CkptIterationInitializeResponse,
+    CkptReadResponse,
+    CkptRequest,
+    CkptSection,
+    CkptSectionsChosen,
+    CkptSectionState,
+    CkptStatusResponse,
+    CkptVector,
+    pack_sections,
+    unpack_vectors,
+)
+from aisexec_ipc.layouts.sa import TIME_END
+
+
+class Queries:
+    """The handlers of read, status and iteration requests."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def read(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
+        """Respond with data from one or more sections, read atomically."""
+        count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
+        vectors, _ = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, count)
+        results: list[Buffer] = []
+        data: list[Buffer] = []
+        room = DATA_MAX
+        for index, (vector, key) in enumerate(vectors):
+            section = checkpoint.sections.get(key)
+            if checkpoint.inactive or section is None or vector.data_offset > section.size:
+                missing = checkpoint.inactive or section is None
+                error = CsError.NOT_EXIST if missing else CsError.INVALID_PARAM
+                self._context.respond(user.id, _read_response(error, index, 0, 0))
+                return
+            some = _bytes_of(section, vector, room)
+            room -= len(some)
+            results.append(CKPT_READ_RESULT.struct.pack(len(some), section.size))
+            data.append(some)
+        head = _read_response(CsError.OK, 0, count, DATA_MAX - room)
+        self._context.respond(user.id, b"".join((head, *results, *data)))
+
+    def status(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
+        """Respond with the checkpoint's attributes, size and section count."""
+        response = CkptStatusResponse(
+            id=CkptRequest.STATUS_GET,
+            size=CKPT_STATUS_RESPONSE.size,
+            error=CsError.NOT_EXIST if checkpoint.inactive else CsError.OK,
+            attributes=checkpoint.attributes,
+            memory_used=checkpoint.used,
+            section_count=len(checkpoint.sections),
+        )
+        self._context.respond(user.id, CKPT_STATUS_RESPONSE.pack(response))
+
+    def iteration_initialize(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
+        """Start an iteration over the sections that exist now."""
+        request = CKPT_ITERATION_INITIALIZE_REQUEST.unpack(message)
+        chosen = _CHOSEN.get(request.sections_chosen)
+        error, number = CsError.OK, 0
+        keys = deque[bytes]()
+        if chosen is None:
+            error = CsError.INVALID_PARAM
+        elif checkpoint.inactive:
+            error = CsError.NOT_EXIST
+        elif len(user.iterations) >= CKPT_ITERATIONS_PER_CLIENT_MAX:
+            error = CsError.NO_RESOURCES
+        else:
+            time = request.expiration_time
+            keys.extend(key for key, one in checkpoint.sections.items() if chosen(one.expiration, time))
+            unvisited = len(keys) + sum(len(iteration.keys) for iteration in user.iterations.values())
+            error = CsError.NO_RESOURCES if unvisited > CKPT_ITERATION_SECTIONS_MAX else CsError.OK
+        if error is CsError.OK:
+            user.last_iteration = number = user.last_iteration % 0xFFFFFFFF + 1
+            user.iterations[number] = Iteration(request.checkpoint, keys)
+        response = CkptIterationInitializeResponse(
+            CkptRequest.ITERATION_INITIALIZE, CKPT_ITERATION_INITIALIZE_RESPONSE.size, error, number
+        )
+        self._context.respond(user.id, CKPT_ITERATION_INITIALIZE_RESPONSE.pack(response))
+
+    def iteration_next(self, user: User, iteration: Iteration, checkpoint: Checkpoint, wanted: int) -> None:
+        """Respond with the next sections of an iteration, skipping those deleted since it started."""
+        wanted = min(max(wanted, 1), CKPT_SECTIONS_PER_ANSWER_MAX)
+        found: list[tuple[CkptSection, bytes]] = []
+        while iteration.keys and len(found) < wanted:
+            key = iteration.keys.popleft()
+            section = checkpoint.sections.get(key)
+            if section is not None:
+                times = section.expiration, section.last_update
+                found.append((CkptSection(*times, section.size, CkptSectionState.VALID, len(key)), key))
+        if found:
+            self._context.respond(user.id, pack_sections(found))
+        else:
+            self._context.respond(user.id, pack_response(CkptRequest.ITERATION_NEXT, CsError.NO_SECTIONS))
+
+
+def requested_checkpoint(message: bytes) -> int:
+    """Return the checkpoint handle from a request that contains only a handle."""
+    return CKPT_CHECKPOINT_REQUEST.unpack(message).checkpoint
+
+
+def _read_response(error: CsError, index: int, count: int, size: int) -> bytes:
+    total = CKPT_READ_RESPONSE.size + count * CKPT_READ_RESULT.size + size
+    return CKPT_READ_RESPONSE.pack(CkptReadResponse(CkptRequest.READ, total, error, index, count))
+
+
+def _bytes_of(section: Section, vector: CkptVector, room: int) -> Buffer:
+    assert section.data is not None
+    size = min(vector.data_size, room)
+    if vector.data_offset == 0 and size >= section.size:
+        return section.data
+    return memoryview(section.data)[vector.data_offset : vector.data_offset + size]
+
+
+_CHOSEN: dict[int, Callable[[int, int], bool]] = {
+    CkptSectionsChosen.FOREVER: lambda expiration, _: expiration == TIME_END,
+    CkptSectionsChosen.LEQ_EXPIRATION_TIME: lambda expiration, time: expiration <= time,
+    CkptSectionsChosen.GEQ_EXPIRATION_TIME: lambda expiration, time: expiration >= time,
+    CkptSectionsChosen.CORRUPTED: lambda expiration, time: False,
+    CkptSectionsChosen.ANY: lambda expiration, time: True,
+}
+"""The section filters for iterations. Each takes a section's expiration time and the requested time.
+
+CORRUPTED matches nothing, because a node fetches any missing data before it answers.
+"""

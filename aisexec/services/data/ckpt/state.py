@@ -1,0 +1,186 @@
+"""The in-memory state of checkpoints: their sections, open counts and versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from aisexec.services.base.precedence import NEVER, QuorateChange
+from aisexec.services.data.ckpt._state import CheckpointState, SectionState
+from aisexec.services.data.ckpt.messages import CheckpointId, Version
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
+
+# Plain ints are faster than flags.
+_COLLOCATED = int(CkptCreationFlag.COLLOCATED)
+_WR_ALL_REPLICAS = int(CkptCreationFlag.WR_ALL_REPLICAS)
+
+_MIX = 0x9E3779B97F4A7C15
+_WORD = (1 << 64) - 1
+
+
+def includes(newer: Mapping[int, int], older: Mapping[int, int]) -> bool:
+    """Return True if version `newer` includes every operation of version `older`."""
+    return all(newer.get(nodeid, 0) >= serial for nodeid, serial in older.items())
+
+
+def merged(versions: Iterable[Mapping[int, int]]) -> Version:
+    """Return the smallest version that includes all the given versions."""
+    result: Version = {}
+    for version in versions:
+        for nodeid, serial in version.items():
+            if serial > result.get(nodeid, 0):
+                result[nodeid] = serial
+    return result
+
+
+def newest_change(known: QuorateChange, version: Mapping[int, int], ring_seq: int) -> QuorateChange:
+    """Return a checkpoint's new `quorate_change`, given that it had `version` in quorate ring `ring_seq`.
+
+    `known` is the previous value. It is returned unchanged if the version has not changed since.
+    """
+    # The sum grows with each operation, because each node's serial numbers do.
+    progress = sum(version.values()) & _WORD
+    return known if progress == known.progress else QuorateChange(ring_seq, progress)
+
+
+def next_revision(revision: int, nodeid: int, serial: int) -> int:
+    """Return a section's revision after a write. Pass revision 0 if the write replaces the whole section."""
+    return ((revision ^ serial) * _MIX + nodeid) & _WORD
+
+
+class Section(SectionState):
+    """One section of a checkpoint. Its id is its key in `Checkpoint.sections`."""
+
+    __slots__ = ()
+
+    def __init__(self, data: Buffer | None, size: int, expiration: int) -> None:
+        self.data = data
+        self.size = size
+        self.expiration = expiration
+        self.last_update = 0
+        self.revision = 0
+        self.log = None
+
+
+class Checkpoint(CheckpointState):
+    """This node's replica of a checkpoint."""
+
+    __slots__ = (
+        "active",
+        "changed_at",
+        "idle_mark",
+        "idle_since",
+        "name",
+        "next_section",
+        "opens",
+        "previous",
+        "quorate_change",
+        "unlinked",
+        "waiting",
+        "watched",
+    )
+
+    def __init__(self, ident: CheckpointId, name: bytes, attributes: CkptAttributes) -> None:
+        self.id = ident
+        self.name = name
+        self.attributes = attributes
+        self.unlinked = False
+        self.sections = {}
+        self.used = 0
+        self.next_section = 1
+        """The next number to try when a section id has to be generated."""
+        self.version = {}
+        self.quorate_change = NEVER
+        """The newest change made under quorum. Updated when quorum is lost or the ring changes."""
+        self.last_update = 0
+        self.opens: dict[int, int] = {}
+        """The open count on each node."""
+        self.idle_since: float | None = None
+        """Monotonic time at which the checkpoint became unused, or None while it is open."""
+        self.idle_mark = 0
+        """Identifies the current idle period, so that an expiry for an earlier one is ignored."""
+        self.active = 0
+        """The node of the active replica, or 0 if no client has chosen one."""
+        self.inactive = self.chooses_replica
+        self.durable = False
+        self.changed_at = 0
+        """Position of the checkpoint's last durable change: see aisexec.services.durable.engine."""
+        self.missing_on = frozenset()
+        self.incoming = None
+        self.previous: Checkpoint | None = None
+        """The local copy from before the current transfer, or None.
+
+        It is used again if all nodes that have the new version are lost during the transfer.
+        """
+        self.waiting: set[int] = set()
+        """The clients whose requests are deferred until the transfer is complete."""
+        self.watched = False
+        """True once Expiry has scheduled the expiration of the sections."""
+        self.snapshots = 0
+
+    @property
+    def chooses_replica(self) -> bool:
+        """True if clients must choose the active replica: the checkpoint is collocated and asynchronous."""
+        return self.attributes.creation_flags & (_COLLOCATED | _WR_ALL_REPLICAS) == _COLLOCATED
+
+    @property
+    def ends_on_last_close(self) -> bool:
+        """True if the checkpoint is deleted as soon as no client has it open."""
+        return self.unlinked or not self.attributes.retention_duration
+
+    def set_active(self, nodeid: int) -> None:
+        """Set the node of the active replica; 0 means none."""
+        self.active = nodeid
+        self.inactive = self.chooses_replica and not nodeid
+
+    def replaced(self, key: bytes) -> Section:
+        """Replace a section with a copy, and return the copy. Indexes being sent keep the original."""
+        old = self.sections[key]
+        new = self.sections[key] = Section(old.data, old.size, old.expiration)
+        new.last_update, new.revision = old.last_update, old.revision
+        return new
+
+    def changed(self, nodeid: int, serial: int, time: int) -> None:
+        """Record an applied operation by updating `version` and `last_update`."""
+        self.version[nodeid] = serial
+        self.last_update = time
+
+
+class Table:
+    """A node's checkpoints, indexed by id and by name."""
+
+    def __init__(self) -> None:
+        self._all: dict[tuple[int, int], Checkpoint] = {}
+        self._linked: dict[bytes, Checkpoint] = {}
+        self.get = self._all.get
+        """Looks up a checkpoint by id. Returns None if there is none."""
+        self.named = self._linked.get
+        """Looks up a checkpoint by name, ignoring unlinked ones. Returns None if there is none."""
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def __iter__(self) -> Iterator[Checkpoint]:
+        return iter(list(self._all.values()))
+
+    def add(self, checkpoint: Checkpoint) -> None:
+        """Add a checkpoint. Invariant: no two linked checkpoints have the same name."""
+        self._all[checkpoint.id] = checkpoint
+        if not checkpoint.unlinked:
+            assert checkpoint.name not in self._linked
+            self._linked[checkpoint.name] = checkpoint
+
+    def unlink(self, checkpoint: Checkpoint) -> None:
+        """Free a checkpoint's name."""
+        if not checkpoint.unlinked:
+            del self._linked[checkpoint.name]
+            checkpoint.unlinked = True
+
+    def remove(self, checkpoint: Checkpoint) -> None:
+        del self._all[checkpoint.id]
+        if not checkpoint.unlinked:
+            del self._linked[checkpoint.name]
+
+    def clear(self) -> None:
+        self._all.clear()
+        self._linked.clear()

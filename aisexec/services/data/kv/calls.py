@@ -1,0 +1,108 @@
+"""The unanswered calls of this node's clients, from their arrival until their answer or their timeout."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv.messages import Function
+from aisexec.services.data.kv.pipelines import Pipelines
+from aisexec.services.data.kv.watches import Caller
+from aisexec_ipc.kv import CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX, Error, RefusedError, Request
+
+
+@dataclass(slots=True)
+class Call:
+    """One request of a client."""
+
+    serial: int
+    caller: Caller
+    request: Request
+    function: Function
+    body: bytes
+    deadline: float
+    is_sent: bool = False
+    """True if some node may have applied it."""
+    is_applied: bool = False
+    """True if this node has applied it, and waits until that is committed."""
+
+
+class Calls:
+    """The calls by serial number, oldest first. `fail` answers one that has been removed."""
+
+    def __init__(self, context: Context, fail: Callable[[Caller, Error], None]) -> None:
+        self._context = context
+        self._fail = fail
+        self._calls: OrderedDict[int, Call] = OrderedDict()
+        self.unsent: OrderedDict[int, Call] = OrderedDict()
+        self.pipelines = Pipelines()
+        self._serial = self._bytes = 0
+        self._alarm: Alarm | None = None
+
+    def add(self, caller: Caller, request: Request, function: Function, body: bytes) -> None:
+        """Queue a call. Raises RefusedError if too many are waiting."""
+        if len(self._calls) >= CALLS_MAX or self._bytes + len(body) > CALL_BYTES_MAX:
+            raise RefusedError(Error.TOO_MANY_REQUESTS)
+        self._serial += 1
+        self._bytes += len(body)
+        call = Call(self._serial, caller, request, function, body, self._context.now + CALL_TIMEOUT)
+        self._calls[call.serial] = self.unsent[call.serial] = call
+        self.pipelines.on_call(caller.client)
+        if self._alarm is None:
+            self._alarm = self._context.call_later(CALL_TIMEOUT, self._expire)
+
+    def get(self, serial: int) -> Call | None:
+        """Return a call, unless it has ended."""
+        return self._calls.get(serial)
+
+    def remove(self, call: Call) -> bool:
+        """End a call, so that it is never sent again. Return False if it has ended before."""
+        if self._calls.pop(call.serial, None) is None:
+            return False
+        self.unsent.pop(call.serial, None)
+        self._bytes -= len(call.body)
+        self.pipelines.on_ended(call.caller.client)
+        return True
+
+    def drop(self, is_dropped: Callable[[Call], bool]) -> None:
+        """End some calls without an answer."""
+        for call in list(filter(is_dropped, self._calls.values())):
+            self.remove(call)
+
+    def send_again(self) -> None:
+        """Queue all calls that the store has not applied. No earlier message for them may take effect."""
+        self.unsent = OrderedDict(pair for pair in self._calls.items() if not pair[1].is_applied)
+
+    def on_store_replaced(self) -> None:
+        """Give up the writes that the other store may or may not have, and have all reads repeated."""
+        for call in list(self._calls.values()):
+            call.is_applied = False
+            if call.is_sent and call.function is Function.WRITE:
+                self.end(call, Error.TIMEOUT)
+
+    def on_quorum_lost(self) -> None:
+        """End all calls."""
+        for call in list(self._calls.values()):
+            self.give_up(call)
+
+    def give_up(self, call: Call) -> None:
+        """End a call for lack of quorum. A write that has been sent may take effect in another partition."""
+        may_take_effect = call.is_sent and call.function is Function.WRITE
+        self.end(call, Error.TIMEOUT if may_take_effect else Error.NO_QUORUM)
+
+    def end(self, call: Call, error: Error) -> None:
+        """Answer a call with an error."""
+        self.remove(call)
+        self._fail(call.caller, error)
+
+    def _expire(self) -> None:
+        self._alarm = None
+        while self._calls:
+            call = next(iter(self._calls.values()))
+            if call.deadline > self._context.now:
+                self._alarm = self._context.call_later(call.deadline - self._context.now, self._expire)
+                return
+            self.end(call, Error.TIMEOUT)

@@ -1,0 +1,144 @@
+"""The side of the key-value store that faces this node's clients. It holds back what is not committed."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple
+
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.data.kv.answers import Answers, keys_in
+from aisexec.services.data.kv.calls import Call, Calls
+from aisexec.services.data.kv.replica import Outcome
+from aisexec.services.data.kv.watches import Caller, Watches
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
+
+UNCOMMITTED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""While calls of this size wait for the disks, no node sends another."""
+CALL_OVERHEAD: Final = 8192
+EVENT_OVERHEAD: Final = 256
+"""These count for each call and each changed key, and so limit the work of one commit after a slow disk."""
+HELD_KEYS_MAX: Final = 1_000_000
+"""The keys in the answers that wait for a commit or for their encoding."""
+
+
+class Uncommitted(NamedTuple):
+    """An applied call that waits until `position` is committed. `call` is None for another node's."""
+
+    position: int
+    header: Header
+    outcome: Outcome
+    call: Call | None
+    size: int
+
+    @property
+    def weight(self) -> int:
+        """What it counts towards UNCOMMITTED_BYTES_MAX."""
+        return self.size + CALL_OVERHEAD + EVENT_OVERHEAD * len(self.outcome.events)
+
+
+class Clients:
+    """Invariant: clients learn of calls in the order in which these were applied."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._answers = Answers(context)
+        self.calls = Calls(context, self.fail)
+        self.watches = Watches(self._answer)
+        self._header = Header(0, context.nodeid, 0, 0)
+        """The newest state that is known to be committed."""
+        self._uncommitted: deque[Uncommitted] = deque()
+        self._uncommitted_bytes = self._uncommitted_keys = 0
+        self._pause: Alarm | None = None
+
+    @property
+    def is_backlogged(self) -> bool:
+        """True if the disks have to catch up before more is sent."""
+        return self._uncommitted_bytes >= UNCOMMITTED_BYTES_MAX
+
+    @property
+    def holds_too_many_keys(self) -> bool:
+        """True if clients ask for long answers faster than these can be sent."""
+        return self._uncommitted_keys + self._answers.keys >= HELD_KEYS_MAX
+
+    def _answer(self, caller: Caller, result: Result) -> None:
+        self._answers.send(caller.client, tuple.__new__(Answer, (caller.number, self._header, result)))
+
+    def fail(self, caller: Caller, error: Error) -> None:
+        """Answer a call that the store has not answered."""
+        self._answer(caller, Failure(error))
+
+    def cancel(self, caller: Caller, number: int) -> None:
+        """End a client's watch, even if it has not begun yet."""
+        watcher = Caller(caller.client, number)
+        self.watches.remove(watcher)
+        self.calls.drop(lambda call: call.caller == watcher and isinstance(call.request, kv.Watch))
+        self._answer(caller, kv.Done())
+
+    def forget(self, client: int) -> None:
+        """Drop everything of a client that has disconnected."""
+        self.calls.drop(lambda call: call.caller.client == client)
+        self.calls.pipelines.forget(client)
+        self.watches.forget(client)
+        self._answers.forget(client)
+
+    def hold(self, one: Uncommitted) -> None:
+        """Queue an applied call behind the earlier ones."""
+        if one.call is not None:
+            one.call.is_applied = True
+            self._uncommitted_keys += keys_in(one.outcome.result)
+        self._uncommitted.append(one)
+        self._uncommitted_bytes += one.weight
+
+    def release(self, stored: int) -> None:
+        """Tell clients of the calls up to the committed position."""
+        while self._uncommitted and self._uncommitted[0].position <= stored:
+            one = self._uncommitted.popleft()
+            _, self._header, outcome, call, _ = one
+            self._uncommitted_bytes -= one.weight
+            if call is not None:
+                self._uncommitted_keys -= keys_in(outcome.result)
+            revision = self._header.revision
+            if call is not None and isinstance(call.request, kv.Watch):
+                if self.calls.remove(call):
+                    self._begin_watch(call.caller, call.request, outcome)
+                continue
+            if outcome.ends_watches:
+                self.watches.end_all(Failure(Error.COMPACTED, revision))
+            elif outcome.events:
+                self.watches.publish(outcome.events, revision)
+            if call is not None and self.calls.remove(call):
+                self._answer(call.caller, outcome.result)
+
+    def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
+        if len(self.watches) >= kv.WATCHES_MAX:
+            self.fail(caller, Error.TOO_MANY_REQUESTS)
+            return
+        self._answer(caller, kv.Done())
+        if isinstance(outcome.result, Failure):
+            self._answer(caller, outcome.result)
+        else:
+            self.watches.add(caller, watch, outcome.events, self._header.revision)
+
+    def on_paused(self) -> None:
+        """End the watches unless the store resumes soon, so that their clients do not trust a stale cache."""
+        if self._pause is None:
+            self._pause = self._context.call_later(kv.CALL_TIMEOUT, lambda: self.end_watches(Error.TIMEOUT))
+
+    def on_serving(self, position: int, *, is_replaced: bool) -> None:
+        """Continue in a new ring, in which everything applied so far is committed with `position`."""
+        if self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
+        if is_replaced:
+            self._uncommitted.clear()
+            self._uncommitted_bytes = self._uncommitted_keys = 0
+            self.calls.on_store_replaced()
+            self.end_watches(Error.NO_QUORUM)
+        self._uncommitted = deque(one._replace(position=position) for one in self._uncommitted)
+        self.calls.send_again()
+
+    def end_watches(self, error: Error) -> None:
+        """End all watches. Their clients can begin new ones behind the last revision that they have seen."""
+        self.watches.end_all(Failure(error))

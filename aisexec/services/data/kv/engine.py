@@ -1,0 +1,362 @@
+"""The key-value store: a replicated state machine with etcd's data model, on top of durable state.
+
+Every call takes its place in the total order of the ring, and is answered once everything before it is
+committed. A read is delivered safe, so all members were still in the ring after the call had arrived. The
+store serves only while durable state may change, and has no rule of its own for partitions.
+
+    store, history, transactions    the data, and the operations on it
+    validation                      what a request may be
+    replica, lease_timers           applies calls in order
+    sender, work                    multicasts calls, within a budget
+    persistence, records            the journal
+    transfer                        gives a new ring one store
+    clients, calls, pipelines, watches, answers    this node's clients
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Mapping
+from enum import Enum, auto
+from functools import partial
+from typing import ClassVar, cast
+
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.part_sender import PartSender
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
+from aisexec.services.data.kv import messages, records
+from aisexec.services.data.kv.calls import Call
+from aisexec.services.data.kv.clients import Clients, Uncommitted
+from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Function
+from aisexec.services.data.kv.replica import Outcome, Replica
+from aisexec.services.data.kv.sender import Sender
+from aisexec.services.data.kv.store import Stamp
+from aisexec.services.data.kv.transfer import Have, Receiver, choose_sender, parts_of
+from aisexec.services.data.kv.validation import validate
+from aisexec.services.data.kv.watches import Caller
+from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.types import Configuration
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Error, Header, RefusedError
+from aisexec_ipc.kv_codec import CALL, Reader
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError
+
+
+class Phase(Enum):
+    """How far the store has come in this ring. All members agree on it at each point of the total order."""
+
+    WAITING = auto()
+    """Durable state has not resumed yet."""
+    COMPARING = auto()
+    TRANSFERRING = auto()
+    EQUAL = auto()
+    """All members have the same store. It serves while durable state is writable."""
+
+
+class KeyValueSocket(Service):
+    """Takes the requests of clients. Without a quorum provider it is the whole service, and refuses all."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec key-value store"
+    subsystem: ClassVar[str] = "KV"
+    socket: ClassVar[str | None] = kv.SERVICE_NAME
+    holds_events: ClassVar[bool] = False
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._clients = Clients(context)
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        if Durable.id not in others:
+            return KeyValueSocket(context)
+        service = KeyValue(context, cast("Durable", others[Durable.id]))
+        cast("Ledger", others[Ledger.id]).set_fence_leader(service.is_leader)
+        return service
+
+    def requests(self) -> Mapping[int, Request]:
+        return {0: Request(self._on_request, CALL.size + 1, flow_control=False, answered=False)}
+
+    def messages(self) -> Mapping[int, Message]:
+        return dict.fromkeys(Function, Message(lambda sender, data: None, 0))
+
+    def take_pipelines(self) -> Mapping[int, Pipeline]:
+        return self._clients.calls.pipelines.take_recent()
+
+    def on_connected(self, client: Client) -> None:
+        self._clients.calls.pipelines.add(client)
+
+    def on_disconnected(self, client: Client) -> None:
+        self._clients.forget(client.id)
+
+    def _on_request(self, client: Client, message: bytes) -> None:
+        _, size, number = CALL.unpack_from(message)
+        caller, body = Caller(client.id, number), bytes(message[CALL.size : size])
+        try:
+            if len(body) > kv.REQUEST_BYTES_MAX:
+                raise RefusedError(Error.TOO_LARGE)
+            request = Reader(body).request()
+            validate(request)
+            if isinstance(request, kv.Cancel):
+                self._clients.cancel(caller, request.call)
+            else:
+                self._submit(caller, request, body)
+        except RefusedError as refusal:
+            self._clients.fail(caller, refusal.error)
+        except (BadMessageError, struct.error) as error:
+            self.context.close(client.id, f"bad request: {error}")
+
+    def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
+        raise RefusedError(Error.UNSUPPORTED)
+
+
+class KeyValue(KeyValueSocket):
+    """The key-value store of one node. It implements `aisexec.services.durable.owner.Owner`."""
+
+    prefix: ClassVar[bytes] = records.PREFIX
+
+    def __init__(self, context: Context, durable: Durable) -> None:
+        super().__init__(context)
+        self._durable = durable
+        self.replica = Replica(context, durable, self._on_lease_due)
+        self._phase = Phase.WAITING
+        self._ring_seq = 0
+        self._outbox = self._new_outbox()
+        self._sender = Sender(context, self._clients, self._ring_seq)
+        self._parts = PartSender(context)
+        self._sources = frozenset[int]()
+        self._haves: dict[int, Have] = {}
+        self._source = 0
+        """The node that sends its store in a transfer."""
+        self._receiver: Receiver | None = None
+        durable.join(self)
+
+    def _new_outbox(self) -> Outbox:
+        return Outbox(self.context, 1, HEAD.size + HAVE.size)  # it only ever holds HAVE
+
+    @property
+    def _nodes(self) -> frozenset[int]:
+        return self.context.members_with(Durable.id)
+
+    @property
+    def _is_serving(self) -> bool:
+        return self._phase is Phase.EQUAL and self._durable.is_writable
+
+    def is_leader(self, name: str) -> bool:
+        """Return True if the value of `kv.leader_key` is this node name.
+
+        The store changes neither by calls nor by leases while a node waits for a fence. So both halves of a
+        split give the same answer, unless the key was being written at that moment.
+        """
+        entry = self.replica.store.entries.get(self.context.map.text("kv.leader_key").encode())
+        return entry is not None and entry.value == name.encode()
+
+    def counters(self) -> Mapping[str, int]:
+        store = self.replica.store
+        sizes = {"keys": len(store.keys), "bytes": store.size, "leases": len(store.leases)}
+        return {**sizes, "revision": store.revision, "watches": len(self._clients.watches)}
+
+    # ------------------------------------------------------------- sending
+
+    def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
+        if not self.context.quorate:
+            raise RefusedError(Error.NO_QUORUM)
+        other = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
+        self._clients.calls.add(caller, request, Function.WRITE if kv.may_write(request) else other, body)
+        if not self._durable.is_writable:
+            self._durable.want()
+        self._send_calls()
+
+    @property
+    def _may_send(self) -> bool:
+        return self._is_serving and self._durable.accepts_changes and not self._clients.is_backlogged
+
+    def _send_calls(self) -> None:
+        if self._sender.has_calls and self._may_send:
+            self._sender.send_calls(self.replica.store)
+
+    def _on_lease_due(self, lease: int, renewal: int) -> None:
+        if self.context.nodeid == self.replica.coordinator:
+            self._sender.add_expiry(lease, renewal)
+            self._sender.send_expiries(self.replica.store)
+
+    @property
+    def _has_unsent(self) -> bool:
+        return self._sender.has_expiries or (self._sender.has_calls and self._may_send)
+
+    @property
+    def wants_token(self) -> bool:
+        return self._has_unsent or self._outbox.waits_for_room or self._parts.waits_for_room
+
+    def on_token_passed(self) -> None:
+        if self.wants_token:
+            self._outbox.flush()
+            self._parts.send_next()
+            self._sender.send_expiries(self.replica.store)
+            self._send_calls()
+
+    # ------------------------------------------------------------- receiving
+
+    def messages(self) -> Mapping[int, Message]:
+        return {one: Message(partial(self._on_message, one), HEAD.size) for one in Function}
+
+    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        _, size, ring_seq = HEAD.unpack_from(data)
+        if ring_seq != self._ring_seq or self._phase is Phase.WAITING:
+            return
+        reader = Reader(bytes(data[:size]), HEAD.size)
+        try:
+            if function is Function.HAVE:
+                *stamp, compacted = reader.fields(HAVE)
+                self._on_have(sender, Have(Stamp(*stamp), compacted))
+            elif function is Function.PART:
+                self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
+            else:
+                self._on_work(function, sender, reader)
+        except (RefusedError, ValueError, struct.error) as error:
+            raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
+
+    def _on_work(self, function: Function, sender: int, reader: Reader) -> None:
+        if function is Function.EXPIRE:
+            self._on_expire(*reader.fields(EXPIRE))
+        else:
+            self._on_call(function, sender, reader)
+        if sender == self.context.nodeid:
+            self._sender.on_delivered(function)
+            if self._has_unsent:
+                self.context.want_token()
+
+    def _on_call(self, function: Function, sender: int, reader: Reader) -> None:
+        (serial,) = reader.fields(SERIAL)
+        call = self._clients.calls.get(serial) if sender == self.context.nodeid else None
+        if not self._is_serving:  # no member applies it
+            if call is not None:
+                self._clients.calls.give_up(call)  # sent again, it would fall behind later calls
+            return
+        self._prepare()
+        if function is Function.READ:
+            if call is not None:
+                self._hold(self.replica.read(call.request), call, 0)
+            return
+        request = reader.request() if call is None else call.request
+        if isinstance(request, kv.Renew):
+            self._hold(self.replica.renew(request.lease), call, 0)
+        else:
+            size = reader.at if call is None else len(call.body)
+            self._hold(self.replica.write(request, has_client=call is not None), call, size)
+
+    def _on_expire(self, lease: int, renewal: int) -> None:
+        if self._is_serving and self.replica.timers.is_last_renewal(lease, renewal):
+            self._prepare()
+            self._hold(self.replica.write(kv.Revoke(lease), has_client=False), None, 0)
+
+    def _prepare(self) -> None:
+        outcome = self.replica.prepare()
+        if outcome is not None:
+            self._hold(outcome, None, 0)
+
+    def _hold(self, outcome: Outcome, call: Call | None, size: int) -> None:
+        store, durable = self.replica.store, self._durable
+        position, term = durable.position, durable.view_number.ring_seq
+        header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
+        self._clients.hold(tuple.__new__(Uncommitted, (position, header, outcome, call, size)))
+        self._clients.release(durable.stored)
+
+    # ------------------------------------------------------------- ring changes
+
+    def on_configuration(self, change: Configuration) -> None:
+        """Stop applying calls: from the transitional configuration on, members may deliver different ones."""
+        self._phase, self._ring_seq = Phase.WAITING, change.ring_id.seq
+        self._outbox, self._haves, self._receiver = self._new_outbox(), {}, None
+        self._sender = Sender(self.context, self._clients, self._ring_seq)
+        self._parts.stop()
+        self.replica.timers.stop()
+        self._clients.on_paused()
+
+    def on_quorum_changed(self) -> None:
+        if self.context.quorate:
+            self._send_calls()
+        else:
+            self._clients.calls.on_quorum_lost()
+            self._clients.end_watches(Error.NO_QUORUM)
+
+    def _on_have(self, sender: int, have: Have) -> None:
+        if self._phase is not Phase.COMPARING or sender not in self._nodes:
+            return
+        haves = self._haves
+        haves[sender] = have
+        if haves.keys() != self._nodes:
+            return
+        if len(set(haves.values())) == 1:
+            self._on_equal(is_replaced=False)
+            return
+        self._phase, self._source = Phase.TRANSFERRING, choose_sender(haves, self._sources)
+        if haves[self.context.nodeid] != haves[self._source]:
+            self._receiver = Receiver()
+        elif self.context.nodeid == self._source:
+            parts = parts_of(self.replica.store)
+            self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
+
+    def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
+        if self._phase is not Phase.TRANSFERRING or sender != self._source:
+            return
+        receiver, before = self._receiver, self.replica.store.stamp
+        if receiver is not None:
+            receiver.feed(data)
+        if not is_last:
+            self._parts.on_delivered()
+            return
+        self._parts.stop()
+        if receiver is not None:
+            self.replica.persistence.replace(receiver.store)
+        self._receiver = None
+        self._on_equal(is_replaced=self.replica.store.stamp != before)
+
+    def _on_equal(self, *, is_replaced: bool) -> None:
+        self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
+        self.replica.timers.restart(self.replica.store.leases)
+        self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
+        self._durable.progress()
+        self.on_committed()
+
+    # ------------------------------------------------------------- the Owner interface
+
+    @property
+    def needs_journal(self) -> bool:
+        return bool(self.replica.store.stamp.calls)
+
+    @property
+    def is_complete(self) -> bool:
+        return self._phase is Phase.EQUAL
+
+    def load(self, entries: Mapping[bytes, Buffer]) -> None:
+        self.replica.persistence.load(entries)
+
+    def value_of(self, key: bytes) -> Buffer | None:
+        return self.replica.persistence.value_of(key)
+
+    def compare(self) -> Iterator[None]:
+        return self.replica.persistence.compare()
+
+    def finish_batch(self) -> None:
+        self.replica.persistence.write_head()
+
+    def pause_retention(self, since: float) -> None:
+        """Do nothing, because every lease gets its full time when the store resumes."""
+
+    def on_resumed(self) -> None:
+        if self._phase is Phase.EQUAL:
+            self.replica.timers.restart(self.replica.store.leases)
+            self._send_calls()
+        elif self._phase is Phase.WAITING:
+            self._phase, self._sources = Phase.COMPARING, self._durable.view_members
+            store, self._outbox.closed = self.replica.store, False
+            have = HAVE.pack(*store.stamp, store.history.compacted)
+            self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
+
+    def on_committed(self) -> None:
+        if self._phase is Phase.EQUAL:
+            self._clients.release(self._durable.stored)
+            self._send_calls()

@@ -1,0 +1,42 @@
+"""The executive messages of the key-value store. Each is void outside the ring that it names."""
+
+from __future__ import annotations
+
+import struct
+from enum import IntEnum
+from typing import Final
+
+from aisexec.services.base.messages import exec_id
+
+SERVICE: Final = 25
+
+HEAD: Final = struct.Struct("<i4xi4xQ")
+"""The executive header, and the sequence number of the ring."""
+
+
+class Function(IntEnum):
+    """The kinds of message."""
+
+    WRITE = 0
+    """SERIAL and a request that may change the store."""
+    READ = 1
+    """SERIAL. The request stays with the sender, for which the message only marks a place in the order."""
+    RENEW = 2
+    """SERIAL and a request to renew a lease."""
+    EXPIRE = 3
+    HAVE = 4
+    PART = 5
+    """One byte that is 1 in the last part, and the next bytes of a state transfer."""
+
+
+SERIAL: Final = struct.Struct("<Q")
+EXPIRE: Final = struct.Struct("<qQ")
+"""A lease, and the number of the renewal that has run out."""
+HAVE: Final = struct.Struct("<QQQq")
+"""The stamp of the sender's store, and the revision at which its history begins."""
+
+
+def pack(function: Function, ring_seq: int, *body: bytes) -> list[bytes]:
+    """Return the parts of a message."""
+    size = HEAD.size + sum(map(len, body))
+    return [HEAD.pack(exec_id(SERVICE, function), size, ring_seq), *body]

@@ -1,0 +1,159 @@
+"""Applies calls to this node's copy of the key-value store, in the total order."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.kv.lease_timers import LeaseTimers
+from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.data.kv.store import Lease, Stamp, Store
+from aisexec.services.data.kv.transactions import Transaction
+from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.view_change import EPOCH_RINGS
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Error, Event, Failure, RefusedError, Request, Result
+
+REVISION_MAX: Final = 2**62
+"""`Advance` goes no further, which leaves room for all later revisions."""
+
+
+class Outcome(NamedTuple):
+    """The effect of a call. Nobody may learn of it before it is committed."""
+
+    result: Result
+    events: Sequence[Event] = ()
+    ends_watches: bool = False
+
+
+class Replica:
+    """The store with its journal entries and its lease timers."""
+
+    def __init__(self, context: Context, durable: Durable, on_lease_due: Callable[[int, int], None]) -> None:
+        self._durable = durable
+        self.persistence = Persistence(durable)
+        self.timers = LeaseTimers(context, on_lease_due)
+        self.coordinator = 0
+
+    @property
+    def store(self) -> Store:
+        """The current store. A transfer replaces the object."""
+        return self.persistence.store
+
+    def prepare(self) -> Outcome | None:
+        """Make the change, if any, that has to precede the next call."""
+        store, number = self.store, self._durable.view_number
+        if not store.stamp.calls:
+            store.cluster = zlib.crc32(repr(tuple(number)).encode()) << 31 | number.time & 0x7FFFFFFF
+            return self._finish(Outcome(kv.Done()), ())
+        if store.stamp.ring_seq // EPOCH_RINGS != number.ring_seq // EPOCH_RINGS:
+            # An operator has given up absent nodes, whose clients may have seen later revisions.
+            return self.write(kv.Advance(0), has_client=False)
+        if store.lacks_last_events:
+            # Clients watch from the revision of a read, so that has to be one whose events are known.
+            store.skip_to(store.revision + 1)
+            return self._finish(Outcome(kv.Done()), ())
+        return None
+
+    def write(self, request: Request, *, has_client: bool) -> Outcome:
+        """Apply a call that may change the store. It takes a position even if it is refused.
+
+        The commit of that position shows that no other partition had resumed when the call was applied.
+        """
+        leases: list[int] = []
+        try:
+            result = self._change(request, leases, has_client=has_client)
+        except RefusedError as refusal:
+            result = self._failure(refusal.error)
+        is_skip = isinstance(request, kv.Advance) and not isinstance(result, Failure)
+        return self._finish(tuple.__new__(Outcome, (result, self.store.commit(), is_skip)), leases)
+
+    def _finish(self, outcome: Outcome, leases: Sequence[int]) -> Outcome:
+        store = self.store
+        store.stamp = tuple.__new__(Stamp, (*self._durable.view_number, store.stamp.calls + 1))
+        self.persistence.write([event.entry.key for event in outcome.events], leases)
+        self._durable.changed()
+        return outcome
+
+    def _change(self, request: Request, leases: list[int], *, has_client: bool) -> Result:
+        store = self.store
+        match request:
+            case kv.Put() | kv.Txn() | kv.Delete():
+                return Transaction(store, has_client=has_client).run(request)
+            case kv.Grant():
+                granted = self._grant(request)
+                leases.append(granted.lease)
+                return granted
+            case kv.Revoke(lease):
+                if lease not in store.leases:
+                    raise RefusedError(Error.LEASE_NOT_FOUND)
+                store.revoke(lease)
+                self.timers.forget(lease)
+                leases.append(lease)
+            case kv.Compact(revision):
+                if revision > store.revision:
+                    raise RefusedError(Error.FUTURE_REVISION)
+                if revision <= store.history.compacted:
+                    raise RefusedError(Error.COMPACTED)
+                store.history.compact(revision)
+            case kv.Advance(revision):
+                if revision > REVISION_MAX:
+                    raise RefusedError(Error.FUTURE_REVISION)
+                store.skip_to(max(revision, store.revision) + kv.REVISION_JUMP)
+        return kv.Done()
+
+    def _grant(self, request: kv.Grant) -> kv.Lease:
+        store, lease, ttl = self.store, request.lease, max(request.ttl, kv.TTL_MIN)
+        if lease in store.leases:
+            raise RefusedError(Error.LEASE_EXISTS)
+        if len(store.leases) >= kv.LEASES_MAX:
+            raise RefusedError(Error.NO_SPACE)
+        if not lease:
+            # The view makes the id differ from those that a lost or restored store has given out.
+            view = zlib.crc32(repr(tuple(self._durable.view_number)).encode()) >> 2 | 1
+            lease = view << 32 | store.stamp.calls & 0xFFFFFFFF
+            while lease in store.leases:
+                lease += 1
+        store.leases[lease] = Lease(ttl)
+        self.timers.renew(lease, ttl)
+        return kv.Lease(lease, ttl, ttl)
+
+    def renew(self, lease: int) -> Outcome:
+        """Start a lease's time again."""
+        found = self.store.leases.get(lease)
+        if found is None:
+            return Outcome(kv.Lease(lease, 0))
+        self.timers.renew(lease, found.ttl)
+        return Outcome(kv.Lease(lease, found.ttl, found.ttl))
+
+    def read(self, request: Request) -> Outcome:
+        """Answer a call that changes nothing. For a watch, the events are those that it has missed."""
+        store = self.store
+        match request:
+            case kv.Range() | kv.Txn():
+                try:
+                    return Outcome(Transaction(store, has_client=True).run(request))
+                except RefusedError as refusal:
+                    return Outcome(self._failure(refusal.error))
+            case kv.Watch(key, end, revision):
+                if 0 < revision < store.history.compacted:
+                    return Outcome(self._failure(Error.COMPACTED))
+                events = store.history.newest_since(revision) if revision > 0 else ()
+                missed = [one for one in events if kv.is_in_range(one.entry.key, key, end)]
+                return Outcome(kv.Done(), missed[::-1])
+            case kv.TimeToLive(lease, wants_keys):
+                if lease not in store.leases:
+                    return Outcome(kv.Lease(lease, -1))
+                found = store.leases[lease]
+                keys = tuple(sorted(found.keys)) if wants_keys else ()
+                return Outcome(kv.Lease(lease, self.timers.seconds_left(lease), found.ttl, keys))
+            case kv.ListLeases():
+                return Outcome(kv.Leases(tuple(sorted(store.leases))))
+        assert isinstance(request, kv.Status)
+        compacted = max(0, store.history.compacted)
+        return Outcome(kv.Size(len(store.keys), store.size, store.stamp.calls, compacted, self.coordinator))
+
+    def _failure(self, error: Error) -> Failure:
+        return Failure(error, self.store.history.compacted if error is Error.COMPACTED else 0)

@@ -1,0 +1,76 @@
+"""Multicasts this node's calls and the expiries of leases, no faster than the nodes can apply them."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import Final
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.kv import messages
+from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.messages import EXPIRE, SERIAL, Function
+from aisexec.services.data.kv.store import Store
+from aisexec.services.data.kv.work import InFlight, work_of
+from aisexec_ipc import kv
+
+LONG_CALL: Final = 2000
+"""Calls with more work than this are refused while too many keys wait to be sent to clients."""
+
+
+class Sender:
+    """The sender for one ring. Calls and expiries have a budget each, so that neither starves the other."""
+
+    def __init__(self, context: Context, clients: Clients, ring_seq: int) -> None:
+        self._context, self._clients, self._ring_seq = context, clients, ring_seq
+        self._calls, self._expiries = InFlight(), InFlight()
+        self._due: OrderedDict[int, int] = OrderedDict()
+        """The leases that have run out, each with the number of its last renewal."""
+
+    def add_expiry(self, lease: int, renewal: int) -> None:
+        """Queue the end of a lease."""
+        self._due[lease] = renewal
+
+    @property
+    def has_calls(self) -> bool:
+        """True if `send_calls` has something to do."""
+        return bool(self._clients.calls.unsent) and not self._calls.is_full
+
+    @property
+    def has_expiries(self) -> bool:
+        """True if `send_expiries` has something to do."""
+        return bool(self._due) and not self._expiries.is_full
+
+    def send_calls(self, store: Store) -> None:
+        """Send the waiting calls in order, until the budget is used up or the send queue is full."""
+        calls = self._clients.calls
+        while self.has_calls:
+            call = next(iter(calls.unsent.values()))
+            work = work_of(store, call.request)
+            if work > LONG_CALL and not call.is_sent and self._clients.holds_too_many_keys:
+                calls.end(call, kv.Error.TOO_MANY_REQUESTS)
+                continue
+            body = SERIAL.pack(call.serial) + (b"" if call.function is Function.READ else call.body)
+            if not self._multicast(call.function, body, safe=call.function is not Function.WRITE):
+                return
+            self._calls.on_sent(work)
+            call.is_sent = True
+            del calls.unsent[call.serial]
+
+    def send_expiries(self, store: Store) -> None:
+        """Send the ends of leases, in the same way."""
+        while self.has_expiries:
+            lease, renewal = next(iter(self._due.items()))
+            if not self._multicast(Function.EXPIRE, EXPIRE.pack(lease, renewal), safe=False):
+                return
+            self._expiries.on_sent(work_of(store, kv.Revoke(lease)))
+            del self._due[lease]
+
+    def on_delivered(self, function: Function) -> None:
+        """Free the budget of one of this node's messages."""
+        (self._expiries if function is Function.EXPIRE else self._calls).on_delivered()
+
+    def _multicast(self, function: Function, body: bytes, *, safe: bool) -> bool:
+        is_taken = self._context.multicast(messages.pack(function, self._ring_seq, body), safe=safe)
+        if not is_taken:
+            self._context.want_token()
+        return is_taken

@@ -1,0 +1,163 @@
+"""Carries out reads, writes and transactions. Each is checked as a whole before it changes anything."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Iterator
+from itertools import repeat
+from typing import Any, Final, NamedTuple
+
+from aisexec.services.data.kv.store import Store
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Branch, Entry, Error, Found, Operation, RefusedError, Target
+
+_RELATIONS: Final = operator.eq, operator.gt, operator.lt, operator.ne
+_PROPERTIES: Final = {
+    Target.VERSION: operator.attrgetter("version"),
+    Target.CREATE: operator.attrgetter("create_revision"),
+    Target.MOD: operator.attrgetter("mod_revision"),
+    Target.VALUE: operator.attrgetter("value"),
+    Target.LEASE: operator.attrgetter("lease"),
+}
+_MISSING: Final = Entry(b"", b"", 0, 0, 0, 0)
+
+EVENT_WORK: Final = 4
+"""Looking at an event of the history takes as long as reading this many keys."""
+
+
+class Chosen(NamedTuple):
+    """The branch that the comparisons of a transaction have selected."""
+
+    succeeded: bool
+    steps: list[Step]
+
+
+Step = kv.Range | kv.Put | kv.Delete | Chosen
+
+
+class Transaction:
+    """One call. Only the node of its client, which `has_client`, collects the keys that it reads."""
+
+    def __init__(self, store: Store, *, has_client: bool) -> None:
+        self._store = store
+        self._has_client = has_client
+        self._keys_left = kv.KEYS_PER_CALL_MAX
+
+    def run(self, operation: Operation) -> Found | Branch:
+        """Carry out a validated operation, or raise RefusedError. The caller commits the revision."""
+        if isinstance(operation, kv.Put):  # the most frequent call needs only its own check
+            if operation.lease and operation.lease not in self._store.leases:
+                raise RefusedError(Error.LEASE_NOT_FOUND)  # etcd checks this first, except in a transaction
+            self._check_puts([operation])
+            return self._put(operation)
+        step = self._choose(operation)
+        steps = list(_leaves(step))
+        puts = [one for one in steps if isinstance(one, kv.Put)]
+        self._check_puts(puts)
+        deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
+        if deletions > kv.DELETIONS_MAX:
+            raise RefusedError(Error.TOO_MANY_OPERATIONS)
+        for one in steps:
+            if isinstance(one, kv.Range):
+                self._check_range(one, len(puts) + deletions)
+        return self._apply(step)
+
+    def _choose(self, operation: Operation) -> Step:
+        """Evaluate all comparisons, also the nested ones, against the store as it was before the call."""
+        if not isinstance(operation, kv.Txn):
+            return operation
+        succeeded = all(map(self._holds, operation.compares))
+        branch = operation.success if succeeded else operation.failure
+        return Chosen(succeeded, list(map(self._choose, branch)))
+
+    def _holds(self, compare: kv.Compare) -> bool:
+        self._spend(self._store.count(compare.key, compare.end))
+        entries, is_value = self._store.read(compare.key, compare.end), compare.target is Target.VALUE
+        if not entries and is_value:
+            return False
+        operand: Any = compare.value if is_value else compare.number
+        relation, property_of = _RELATIONS[compare.relation], _PROPERTIES[compare.target]
+        return all(relation(property_of(entry), operand) for entry in entries or [_MISSING])
+
+    def _spend(self, keys: int) -> None:
+        self._keys_left -= keys
+        if self._keys_left < 0:
+            raise RefusedError(Error.TOO_MANY_OPERATIONS)
+
+    def _check_puts(self, puts: list[kv.Put]) -> None:
+        store, keys, size = self._store, 0, 0
+        attached: dict[int, int] = {}
+        for put in puts:
+            previous = store.entries.get(put.key)
+            if previous is None and (put.keeps_value or put.keeps_lease):
+                raise RefusedError(Error.KEY_NOT_FOUND)
+            if put.lease and put.lease not in store.leases:
+                raise RefusedError(Error.LEASE_NOT_FOUND)
+            if put.lease and put.key not in store.leases[put.lease].keys:
+                attached[put.lease] = attached.get(put.lease, len(store.leases[put.lease].keys)) + 1
+                if attached[put.lease] > kv.DELETIONS_MAX:
+                    raise RefusedError(Error.NO_SPACE)
+            if previous is None:
+                keys, size = keys + 1, size + len(put.key) + len(put.value)
+            elif not put.keeps_value:
+                size += len(put.value) - len(previous.value)
+        if len(store.keys) + keys > kv.KEYS_MAX or store.size + size > kv.STORE_BYTES_MAX:
+            raise RefusedError(Error.NO_SPACE)
+
+    def _check_range(self, read: kv.Range, own_events: int) -> None:
+        store = self._store
+        if read.revision > store.revision:
+            raise RefusedError(Error.FUTURE_REVISION)
+        if 0 < read.revision < store.history.compacted:
+            raise RefusedError(Error.COMPACTED)
+        self._spend(work_of_read(store, read) + (EVENT_WORK * own_events if read.revision > 0 else 0))
+
+    def _apply(self, step: Step) -> Found | Branch:
+        store = self._store
+        if isinstance(step, Chosen):
+            return Branch(step.succeeded, tuple(map(self._apply, step.steps)))
+        if isinstance(step, kv.Put):
+            return self._put(step)
+        if isinstance(step, kv.Delete):
+            deleted = store.delete(step.key, step.end)
+            total, entries = len(deleted), deleted if step.wants_previous else []
+        else:
+            total, entries = self._read(step) if self._has_client else (0, [])
+        return Found(store.current_revision, total, tuple(entries))
+
+    def _put(self, put: kv.Put) -> Found:
+        store = self._store
+        previous = store.entries.get(put.key)
+        kept = previous or _MISSING
+        value, lease = kept.value if put.keeps_value else put.value, kept.lease * put.keeps_lease
+        store.put(put.key, value, lease or put.lease)
+        entries = (previous,) if previous and put.wants_previous else ()
+        return tuple.__new__(Found, (store.revision + 1, int(previous is not None), entries))
+
+    def _read(self, read: kv.Range) -> tuple[int, list[Entry]]:
+        store, limit = self._store, 1 if read.count_only else read.limit
+        if read.revision > 0:
+            total, entries = store.read_at(read.key, read.end, read.revision, limit)
+        else:
+            total, entries = store.count(read.key, read.end), store.read(read.key, read.end, limit)
+        if read.count_only:
+            return total, []
+        if read.keys_only:
+            keys, _, *numbers = (map(operator.itemgetter(field), entries) for field in range(len(_MISSING)))
+            entries = list(map(tuple.__new__, repeat(Entry), zip(keys, repeat(b""), *numbers, strict=False)))
+        return total, entries
+
+
+def work_of_read(store: Store, read: kv.Range) -> int:
+    """Return the keys that a read handles. Copying one without its value counts twice."""
+    count = 0 if read.count_only else store.count(read.key, read.end)
+    keys = (min(count, read.limit) if read.limit > 0 else count) * (1 + read.keys_only)
+    return keys + (EVENT_WORK * store.history.count_since(read.revision + 1) if read.revision > 0 else 0)
+
+
+def _leaves(step: Step) -> Iterator[Step]:
+    if isinstance(step, Chosen):
+        for one in step.steps:
+            yield from _leaves(one)
+    else:
+        yield step

@@ -1,0 +1,87 @@
+"""Gives all nodes of a ring the same key-value store once durable state has resumed.
+
+There is no merge. Durable state names the nodes that have every committed change, and the newest of their
+stores replaces all that differ from it. The store is paused meanwhile, and other services are not.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Set
+from typing import Final, NamedTuple
+
+from aisexec.services.data.kv import records
+from aisexec.services.data.kv.records import LEASE
+from aisexec.services.data.kv.store import Lease, Stamp, Store
+from aisexec_ipc.kv_codec import Reader, pack_entry, pack_event
+
+PART_BYTES: Final = 64 * 1024
+
+_RECORD: Final = struct.Struct("<cI")
+"""The kind of a record, and its length."""
+_COMPACTED: Final = struct.Struct("<q")
+
+
+class Have(NamedTuple):
+    """What one node has. Nodes with equal values have the same keys, leases and history."""
+
+    stamp: Stamp
+    compacted: int
+
+
+def choose_sender(haves: dict[int, Have], sources: Set[int]) -> int:
+    """Return the source with the newest store, and among those the one with the longest history."""
+    return max(sources, key=lambda nodeid: (haves[nodeid].stamp, -haves[nodeid].compacted, -nodeid))
+
+
+def _records(store: Store) -> Iterator[tuple[bytes, bytes]]:
+    yield b"h", records.pack_head(store)
+    yield b"c", _COMPACTED.pack(store.history.compacted)
+    yield from ((b"l", LEASE.pack(number, lease.ttl)) for number, lease in store.leases.items())
+    yield from ((b"k", pack_entry(store.entries[key])) for key in store.keys)
+    yield from ((b"e", pack_event(event)) for event in store.history.events)
+
+
+def parts_of(store: Store) -> Iterator[bytes]:
+    """Yield the bodies of the PART messages. The store must not change until the last has been taken."""
+    unsent = bytearray()
+    for kind, data in _records(store):
+        unsent += _RECORD.pack(kind, len(data)) + data
+        while len(unsent) > PART_BYTES:
+            yield b"\0" + unsent[:PART_BYTES]
+            del unsent[:PART_BYTES]
+    yield b"\1" + unsent
+
+
+class Receiver:
+    """Builds a store from parts, beside the node's own, which stays if the ring breaks."""
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self._unread = bytearray()
+
+    def feed(self, data: bytes) -> None:
+        """Take the next bytes. Raises ValueError or struct.error if they are malformed."""
+        unread, at = self._unread, 0
+        unread += data
+        while at + _RECORD.size <= len(unread):
+            kind, length = _RECORD.unpack_from(unread, at)
+            end = at + _RECORD.size + length
+            if end > len(unread):
+                break
+            self._add(kind, bytes(unread[at + _RECORD.size : end]))
+            at = end
+        del unread[:at]
+
+    def _add(self, kind: bytes, data: bytes) -> None:
+        if kind == b"k":
+            self.store.append(Reader(data).entry())
+        elif kind == b"e":
+            self.store.history.extend([Reader(data).event()])
+        elif kind == b"l":
+            lease, ttl = LEASE.unpack(data)
+            self.store.leases[lease] = Lease(ttl)
+        elif kind == b"c":
+            self.store.history.compact(*_COMPACTED.unpack(data))
+        else:
+            self.store = records.empty_store(data)

@@ -1,0 +1,82 @@
+"""The administrative calls of the lock service: listing locks and releasing them by force."""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.lck.limits import LCK_LISTED_MAX
+from aisexec.services.data.lck.messages import ForceRelease
+from aisexec.services.data.lck.outbox import Outbox
+from aisexec.services.data.lck.sessions import Session
+from aisexec.services.data.lck.table import Lock, Table
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.lck import (
+    LCK_FREE_REQUEST,
+    LCK_LIST_REQUEST,
+    LCK_LIST_RESPONSE,
+    LCK_LISTED,
+    LckHolding,
+    LckListed,
+    LckListResponse,
+    LckRequest,
+)
+from aisexec_ipc.layouts.sa import SaName, name_of, pack_name
+
+
+class AdminRequests:
+    """Handlers for the calls behind `aisctl lock list` and `aisctl lock release`."""
+
+    def __init__(self, context: Context, table: Table, outbox: Outbox) -> None:
+        self._context = context
+        self._table = table
+        self._outbox = outbox
+
+    def list_locks(self, session: Session, message: bytes) -> None:
+        """Respond with one page of the lock table."""
+        skip = LCK_LIST_REQUEST.unpack(message).skip
+        listed = [
+            LCK_LISTED.pack(
+                LckListed(
+                    lock.key.nodeid,
+                    lock.pid,
+                    lock.mode,
+                    _holding(lock),
+                    lock.since,
+                    lock.number,
+                    pack_name(resource.name),
+                )
+            )
+            for resource, lock in islice(self._table, skip, skip + LCK_LISTED_MAX)
+        ]
+        size = LCK_LIST_RESPONSE.size + LCK_LISTED.size * len(listed)
+        head = LckListResponse(LckRequest.LIST, size, CsError.OK, len(listed))
+        self._context.respond(session.client.id, LCK_LIST_RESPONSE.pack(head) + b"".join(listed))
+
+    def force_release(self, session: Session, message: bytes) -> None:
+        """Multicast ForceRelease if the named process holds the resource; else respond NOT_EXIST."""
+        request = LCK_FREE_REQUEST.unpack(message)
+        name = resource_name(request.name)
+        resource = self._table.resources.get(name)
+        holds = resource is not None and any(
+            (lock.key.nodeid, lock.pid) == (request.nodeid, request.pid) for lock in resource.held.values()
+        )
+        if holds:
+            self._outbox.send(ForceRelease(self._context.wall_time, name, request.nodeid, request.pid))
+        error = CsError.OK if holds else CsError.NOT_EXIST
+        self._context.respond(session.client.id, pack_response(LckRequest.FREE, error))
+
+
+def _holding(lock: Lock) -> LckHolding:
+    if not lock.number:
+        return LckHolding.WAITED_FOR
+    return LckHolding.ORPHANED if lock.orphan else LckHolding.HELD
+
+
+def resource_name(name: SaName) -> bytes:
+    """Return the resource name in a client request. Raise BadMessageError if it is malformed."""
+    try:
+        return name_of(name)
+    except ValueError as error:
+        raise BadMessageError(str(error)) from None

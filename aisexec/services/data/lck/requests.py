@@ -1,0 +1,539 @@
+"""Handles the lock calls of local clients and reports their outcomes.
+
+A request that has to wait is answered with a ticket, which the client uses to collect the outcome; see
+aisexec_ipc.layouts.lck.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, NamedTuple
+
+from aisexec.config.types.lease_length import STOPPING
+from aisexec.services.base.calls import request_table, with_client_state
+from aisexec.services.base.deadlines import Deadlines
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Client, Context, Request
+from aisexec.services.base.tickets import Tickets
+from aisexec.services.base.timers import Alarm
+from aisexec.services.data.lck.admin import AdminRequests, resource_name
+from aisexec.services.data.lck.limits import LCK_CALLS_MAX, Limits
+from aisexec.services.data.lck.messages import (
+    CheckDeadlock,
+    Close,
+    Escalate,
+    LockRequest,
+    Open,
+    Purge,
+    Unlock,
+)
+from aisexec.services.data.lck.outbox import Outbox
+from aisexec.services.data.lck.sessions import Holder, Opened, PendingLock, Reply, Session
+from aisexec.services.data.lck.table import Lock, Result, Table
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.lck import (
+    CALLS,
+    LCK_GRANTED_NOTICE,
+    LCK_LOCK_REQUEST,
+    LCK_LOCK_RESPONSE,
+    LCK_LOST_NOTICE,
+    LCK_OPEN_REQUEST,
+    LCK_OPENED_NOTICE,
+    LCK_RESOURCE_REQUEST,
+    LCK_UNLOCK_REQUEST,
+    LCK_UNLOCKED_NOTICE,
+    LCK_WAIT_REQUEST,
+    LCK_WAITED_FOR_NOTICE,
+    LckFlag,
+    LckGrantedNotice,
+    LckLockRequest,
+    LckLockResponse,
+    LckLostNotice,
+    LckMode,
+    LckNotice,
+    LckOpenedNotice,
+    LckOpenFlag,
+    LckRequest,
+    LckStatus,
+    LckUnlockedNotice,
+    LckWaitedForNotice,
+)
+
+SECOND = 10**9
+
+WITHHELD_RETRY: Final = 0.05
+"""Seconds between checks whether a withheld grant can be reported to its client."""
+
+LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.NOTIFY_HOLDER)
+NO_QUEUE = int(LckFlag.NO_QUEUE)  # an int is faster than the flag
+MODES = frozenset(map(int, LckMode))
+
+ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
+    Result.GRANTED: (CsError.OK, LckStatus.GRANTED),
+    Result.WAITS: (CsError.OK, LckStatus.WAITS),
+    Result.WAITS_IN_CYCLE: (CsError.OK, LckStatus.WAITS),
+    Result.NOT_QUEUED: (CsError.OK, LckStatus.NOT_QUEUED),
+    Result.NO_QUORUM: (CsError.TRY_AGAIN, LckStatus.WAITS),
+    Result.DUPLICATE: (CsError.OK, LckStatus.DUPLICATE_EX),
+    Result.DEADLOCK: (CsError.OK, LckStatus.DEADLOCK),
+    Result.ORPHANED: (CsError.OK, LckStatus.ORPHANED),
+    Result.NO_MORE: (CsError.NO_RESOURCES, LckStatus.NO_MORE),
+    Result.CLOSED: (CsError.BAD_HANDLE, LckStatus.WAITS),
+    Result.LOST: (CsError.OK, LckStatus.NOT_QUEUED),
+}
+"""The error and status that a client gets for each result of a request."""
+
+
+class GrantPolicy(NamedTuple):
+    """The engine's rules for when a grant may be reported to a local client."""
+
+    can_rely_on_grants: Callable[[], bool]
+    """Returns True if it is safe to tell local clients of a grant now."""
+    is_quarantined: Callable[[Lock], bool]
+    """Returns True if a client elsewhere may still be using a lock that conflicts with the given one."""
+    reconcile: Callable[[], None]
+    """Calls `Requests.reconcile` and delivers the resulting notifications."""
+    seconds_left: Callable[[], float | None]
+    """Returns the seconds left on the lease, or None if locks stay valid until they are revoked."""
+    start_lease: Callable[[], None]
+    """Starts the lease's timer, which stops whenever it finds no holder."""
+
+
+class Requests:
+    """The request handlers and the lock state of all local clients."""
+
+    def __init__(
+        self, context: Context, table: Table, outbox: Outbox, limits: Limits, policy: GrantPolicy
+    ) -> None:
+        self._context = context
+        self._policy = policy
+        self._is_leaving = False
+        """True once the node is shutting down; its clients then get no more locks."""
+        self._retry: Alarm | None = None
+        self._table = table
+        self._outbox = outbox
+        self.limits = limits
+        self.sessions: dict[int, Session] = {}
+        self._opening: dict[int, tuple[Session, int, bool]] = {}
+        self._pending: dict[int, PendingLock] = {}
+        """Requests that have no final outcome yet, by serial number."""
+        self._tickets = Tickets[PendingLock](context)
+        self.holders: dict[int, Holder] = {}
+        """Holders of the locks granted to local clients, by serial number."""
+        self._reported_lost: set[int] = set()
+        self._timeouts = Deadlines[int](context, self._on_timeout)
+        self._escalations = Deadlines[int](context, self._send_escalate)
+        self._deadlock_checks = Deadlines[int](context, self._send_deadlock_check)
+        self.granted = 0
+        self.timed_out = 0
+        self.deadlocks = 0
+        self.lost = 0
+        self.stopping_until = float("-inf")
+        """The time until which a client that was told of a loss may still be using its lock."""
+
+    def handlers(self) -> Mapping[int, Request]:
+        """Return the request handlers by request id."""
+        admin = AdminRequests(self._context, self._table, self._outbox)
+        handlers: dict[LckRequest, Callable[[Session, bytes], None]] = {
+            LckRequest.RESOURCE_OPEN: self._open,
+            LckRequest.RESOURCE_CLOSE: self._close,
+            LckRequest.LOCK: self._lock,
+            LckRequest.WAIT: self._wait,
+            LckRequest.UNLOCK: self._unlock,
+            LckRequest.LIST: admin.list_locks,
+            LckRequest.FREE: admin.force_release,
+            LckRequest.PURGE: self._purge,
+            LckRequest.LIMIT_GET: self._limit_get,
+            LckRequest.RESOURCE_OPEN_ASYNC: self._open,
+            LckRequest.LOCK_ASYNC: self._lock,
+            LckRequest.UNLOCK_ASYNC: self._unlock,
+        }
+        served = {
+            number: with_client_state(self._context, self.sessions.__getitem__, handler)
+            for number, handler in handlers.items()
+        }
+        return request_table(served, CALLS)
+
+    @property
+    def has_holders(self) -> bool:
+        """True if a local client holds a lock and has not been told that it is lost."""
+        return len(self.holders) > len(self._reported_lost)
+
+    # Clients.
+
+    def connected(self, client: Client) -> None:
+        """Create the session of a new client."""
+        self.sessions[client.id] = Session(client)
+
+    def disconnected(self, client: Client) -> None:
+        """Close the resources of a disconnected client and cancel its waiting requests."""
+        session = self.sessions.pop(client.id)
+        self._send_close(session, session.opens.values())
+        for serial in session.locks.values():
+            self.drop_holder(serial)
+            if (pending := self._pending.get(serial)) is not None:
+                self._report(serial, pending, Result.CLOSED)
+                self._pending.pop(serial, None)
+        for ticket in list(self._tickets.made_by(client.id)):
+            self._tickets.drop(ticket)
+        ticket = self._tickets.on_disconnect(client.id)
+        if (pending := self._pending.pop(ticket, None)) is not None:
+            self._tickets.drop(ticket)
+            self._timeouts.cancel(ticket)
+            pending.session.locks.pop(pending.lock, None)
+            self._send_unlock(ticket)
+
+    def _send_unlock(self, serial: int) -> None:
+        self._outbox.send(Unlock(self._context.wall_time, serial))
+
+    def _answer(self, session: Session, request: LckRequest, error: CsError) -> None:
+        self._context.respond(session.client.id, pack_response(request, error))
+
+    # Resources.
+
+    def _open(self, session: Session, message: bytes) -> None:
+        request = LCK_OPEN_REQUEST.unpack(message)
+        name = resource_name(request.name)
+        error = CsError.OK
+        if request.flags & ~int(LckOpenFlag.CREATE):
+            error = CsError.BAD_FLAGS
+        elif not name or request.resource in session.opens:
+            error = CsError.INVALID_PARAM
+        elif len(session.opens) >= self.limits.opens or self._exceeds_resource_limit(name):
+            error = CsError.NO_RESOURCES
+        elif self._outbox.full or self._is_leaving:
+            error = CsError.TRY_AGAIN
+        is_async = request.id == LckRequest.RESOURCE_OPEN_ASYNC
+        if error is not CsError.OK or is_async:
+            self._answer(session, LckRequest(request.id), error)
+        if error is not CsError.OK:
+            return
+        serial = self._outbox.next_serial()
+        session.opens[request.resource] = Opened(name, serial)
+        self._opening[serial] = session, request.resource, is_async
+        self._outbox.send(Open(self._context.wall_time, name, serial, create=bool(request.flags)))
+
+    def _exceeds_resource_limit(self, name: bytes) -> bool:
+        resources = self._table.resources
+        return name not in resources and len(resources) >= self.limits.resources
+
+    def on_opened(self, serial: int, error: CsError) -> None:
+        """Report the result of an Open operation to its client, unless the client has disconnected."""
+        session, number, is_async = self._opening.pop(serial, (None, 0, False))
+        if session is None:
+            return
+        if error is not CsError.OK:
+            session.opens.pop(number, None)
+        if session.client.id not in self.sessions:
+            return
+        if is_async:
+            notice = LckOpenedNotice(LckNotice.OPENED, LCK_OPENED_NOTICE.size, error, number)
+            self._context.event(session.client.id, LCK_OPENED_NOTICE.pack(notice))
+        else:
+            self._answer(session, LckRequest.RESOURCE_OPEN, error)
+
+    def _close(self, session: Session, message: bytes) -> None:
+        opened = session.opens.pop(LCK_RESOURCE_REQUEST.unpack(message).resource, None)
+        if opened is None:
+            self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.BAD_HANDLE)
+            return
+        self._send_close(session, [opened])
+        self._answer(session, LckRequest.RESOURCE_CLOSE, CsError.OK)
+
+    def _send_close(self, session: Session, opens: Collection[Opened]) -> None:
+        """Multicast Close for each of `opens`.
+
+        Locks that were granted but not yet reported to the client are released first, so that they do not
+        become orphans.
+        """
+        closed = {opened.serial for opened in opens}
+        any_withheld = self._retry is not None and self._retry.pending
+        for serial in session.locks.values() if any_withheld else ():
+            pending = self._pending.get(serial)
+            if pending is not None and pending.withheld and pending.message.open_serial in closed:
+                pending.cancelled = True
+                self._send_unlock(serial)
+        for opened in opens:
+            self._outbox.send(Close(self._context.wall_time, opened.name, opened.serial))
+
+    # Locks.
+
+    def _lock(self, session: Session, message: bytes) -> None:
+        request = LCK_LOCK_REQUEST.unpack(message)
+        opened = session.opens.get(request.resource)
+        error, status = self._check_lock(session, request, opened)
+        is_async = request.id == LckRequest.LOCK_ASYNC
+        if opened is None or error is not CsError.OK or is_async:
+            self._context.respond(session.client.id, _outcome(LckRequest(request.id), error, status))
+        if opened is None or error is not CsError.OK:
+            return
+        serial = self._outbox.next_serial()
+        client = session.client
+        session.locks[request.lock] = serial
+        if not request.flags & NO_QUEUE:
+            self._timeouts.set(request.timeout / SECOND, serial)
+        outgoing = LockRequest(
+            self._context.wall_time,
+            opened.name,
+            serial,
+            opened.serial,
+            client.id,
+            request.thread,
+            request.signal,
+            client.pid,
+            request.mode,
+            request.flags,
+        )
+        reply = Reply.EVENT if is_async else Reply.RESPONSE
+        self._pending[serial] = PendingLock(
+            client, session=session, lock=request.lock, reply=reply, message=outgoing
+        )
+        self._outbox.send(outgoing)
+
+    def _check_lock(
+        self, session: Session, request: LckLockRequest, opened: Opened | None
+    ) -> tuple[CsError, LckStatus]:
+        nothing = LckStatus.WAITS
+        if opened is None:
+            return CsError.BAD_HANDLE, nothing
+        if request.mode not in MODES or request.lock in session.locks:
+            return CsError.INVALID_PARAM, nothing
+        if request.flags & ~LOCK_FLAGS:
+            return CsError.BAD_FLAGS, nothing
+        if request.timeout <= 0 and not request.flags & NO_QUEUE:
+            return CsError.TIMEOUT, nothing
+        uncollected = self._tickets.made_by(session.client.id)
+        if len(self._table.locks) >= self.limits.locks or len(uncollected) >= LCK_CALLS_MAX:
+            return CsError.NO_RESOURCES, LckStatus.NO_MORE
+        return (CsError.TRY_AGAIN if self._outbox.full or self._is_leaving else CsError.OK), nothing
+
+    def on_outcome(self, lock: Lock, result: Result) -> None:
+        """Handle the table's result for a request or lock of a local client."""
+        serial = lock.key.serial
+        pending = self._pending.get(serial)
+        if pending is None:
+            if serial in self.holders:
+                self._on_lock_removed(serial, result)
+            return
+        if self._is_leaving:
+            return  # waiting clients find out when their connections close
+        if result is Result.GRANTED and pending.cancelled:
+            result = Result.NOT_QUEUED
+        if result is Result.GRANTED and not self._policy.can_rely_on_grants():
+            self._retry_later(pending)
+            return
+        if result is Result.GRANTED and self._policy.is_quarantined(lock):
+            result = self._withhold(pending, lock)
+        if result is Result.GRANTED:
+            self.add_holder(serial, pending.session, pending.lock, lock.number)
+        elif result not in (Result.WAITS, Result.WAITS_IN_CYCLE):
+            self.deadlocks += result is Result.DEADLOCK
+            pending.session.locks.pop(pending.lock, None)
+        elif not lock.number:
+            if result is Result.WAITS_IN_CYCLE:
+                self._deadlock_checks.set(self.limits.deadlock_ms / 1000, serial)
+            self._escalations.set(self.limits.fair_ms / 1000, serial)
+        self._report(serial, pending, result, lock.number if result is Result.GRANTED else 0)
+
+    def _withhold(self, pending: PendingLock, lock: Lock) -> Result:
+        """Delay the grant of a quarantined lock, and return the result to report to the client for now."""
+        if lock.flags & LckFlag.NO_QUEUE:
+            self._send_unlock(lock.key.serial)
+            return Result.NO_QUORUM
+        self._retry_later(pending)
+        return Result.WAITS
+
+    def _retry_later(self, pending: PendingLock) -> None:
+        """Delay telling the client of a grant, and schedule another check.
+
+        This is used for quarantined locks, and when a node that was paused processes an old grant.
+        """
+        pending.withheld = True
+        if self._retry is None or not self._retry.pending:
+            self._retry = self._context.call_later(WITHHELD_RETRY, self._policy.reconcile)
+
+    def _report(self, serial: int, pending: PendingLock, result: Result, number: int = 0) -> None:
+        error, status = ANSWERS[result]
+        self._reply(serial, pending, error, status, number)
+
+    def _reply(
+        self, serial: int, pending: PendingLock, error: CsError, status: LckStatus, number: int = 0
+    ) -> None:
+        waits = (error, status) == ANSWERS[Result.WAITS]
+        assert self._pending[serial] is pending
+        if pending.reply is Reply.RESPONSE:
+            pending.reply = Reply.TICKET
+            ticket = serial if waits else 0
+            if waits:
+                self._tickets.add(serial, pending)
+            if pending.session.client.id in self.sessions:
+                answer = _outcome(LckRequest.LOCK, error, status, ticket=ticket, number=number)
+                self._context.respond(pending.session.client.id, answer)
+        elif waits:
+            return
+        elif pending.reply is Reply.EVENT:
+            self._notify_granted(pending, error, status, number)
+        else:
+            self._tickets.complete(serial, _outcome(LckRequest.WAIT, error, status, number=number))
+        if not waits:
+            del self._pending[serial]
+            self._timeouts.cancel(serial)
+
+    def _notify_granted(self, pending: PendingLock, error: CsError, status: LckStatus, number: int) -> None:
+        if pending.session.client.id in self.sessions:
+            size = LCK_GRANTED_NOTICE.size
+            notice = LckGrantedNotice(LckNotice.GRANTED, size, error, pending.lock, number, status)
+            self._context.event(pending.session.client.id, LCK_GRANTED_NOTICE.pack(notice))
+
+    def _wait(self, session: Session, message: bytes) -> None:
+        if self._tickets.claim(session.client, LCK_WAIT_REQUEST.unpack(message).ticket) is None:
+            answer = _outcome(LckRequest.WAIT, CsError.NOT_EXIST, LckStatus.WAITS)
+            self._context.respond(session.client.id, answer)
+
+    def _on_timeout(self, serial: int) -> None:
+        pending = self._pending.get(serial)
+        if pending is None:
+            return
+        self.timed_out += 1
+        pending.session.locks.pop(pending.lock, None)
+        self._send_unlock(serial)
+        self._reply(serial, pending, CsError.TIMEOUT, LckStatus.WAITS)
+
+    def _send_deadlock_check(self, serial: int) -> None:
+        if Key(self._context.nodeid, serial) in self._table.locks:
+            self._outbox.send(CheckDeadlock(self._context.wall_time, serial))
+
+    def _send_escalate(self, serial: int) -> None:
+        key = Key(self._context.nodeid, serial)
+        if key in self._table.locks and key in self._table.locks[key].waiting:
+            self._outbox.send(Escalate(self._context.wall_time, serial))
+
+    def _unlock(self, session: Session, message: bytes) -> None:
+        """Release a lock and reply at once, without waiting for the Unlock message to be delivered.
+
+        That is safe because this node's later requests are ordered after the Unlock.
+        """
+        request = LCK_UNLOCK_REQUEST.unpack(message)
+        serial = session.locks.pop(request.lock, None)
+        error = CsError.NOT_EXIST if serial is None else CsError.OK
+        if serial is not None:
+            self.drop_holder(serial)
+            self._cancel(serial)
+            self._send_unlock(serial)
+        if request.id == LckRequest.UNLOCK_ASYNC:
+            size = LCK_UNLOCKED_NOTICE.size
+            notice = LckUnlockedNotice(LckNotice.UNLOCKED, size, error, request.invocation)
+            self._context.event(session.client.id, LCK_UNLOCKED_NOTICE.pack(notice))
+            error = CsError.OK
+        self._answer(session, LckRequest(request.id), error)
+
+    def _cancel(self, serial: int) -> None:
+        """Mark a pending request as cancelled, so that a grant which arrives before the Unlock is ignored."""
+        if serial in self._pending:
+            self._pending[serial].cancelled = True
+
+    def add_holder(self, serial: int, session: Session, lock: int, number: int) -> None:
+        """Record that a local client now holds a lock, with fencing token `number`, under the lease."""
+        assert number > 0
+        self.granted += 1
+        self.holders[serial] = Holder(session, lock, number)
+        self._policy.start_lease()
+
+    def drop_holder(self, serial: int) -> None:
+        """Forget the holder of the lock with this serial number, if there is one."""
+        self.holders.pop(serial, None)
+        self._reported_lost.discard(serial)
+
+    def notify_blocking(self, held: Lock, by: Lock) -> None:
+        """Notify the local holder of `held` that the request `by` is waiting for it."""
+        if held.key.serial in self.holders:
+            session, number, _ = self.holders[held.key.serial]
+            notice = LckWaitedForNotice(
+                id=LckNotice.WAITED_FOR,
+                size=LCK_WAITED_FOR_NOTICE.size,
+                error=CsError.OK,
+                lock=number,
+                signal=by.signal,
+                held=held.mode,
+                wanted=by.mode,
+            )
+            self._context.event(session.client.id, LCK_WAITED_FOR_NOTICE.pack(notice))
+
+    def _purge(self, session: Session, message: bytes) -> None:
+        opened = session.opens.get(LCK_RESOURCE_REQUEST.unpack(message).resource)
+        if opened is not None:
+            self._outbox.send(Purge(self._context.wall_time, opened.name))
+        self._answer(session, LckRequest.PURGE, CsError.BAD_HANDLE if opened is None else CsError.OK)
+
+    def _limit_get(self, session: Session, message: bytes) -> None:
+        left, number = self._policy.seconds_left(), self.limits.locks
+        ticket = 0 if left is None else 1 + int(1000 * left)
+        answer = _outcome(LckRequest.LIMIT_GET, CsError.OK, LckStatus.WAITS, ticket=ticket, number=number)
+        self._context.respond(session.client.id, answer)
+
+    # Lost locks.
+
+    def leave(self) -> None:
+        """Begin the shutdown: withdraw all waiting requests and tell all holders that their locks are lost.
+        """
+        self._is_leaving = True
+        for serial in self._pending:
+            self._send_unlock(serial)
+        self.notify_all_lost()
+
+    def notify_all_lost(self) -> None:
+        """Tell every local holder that its lock is lost."""
+        for serial in list(self.holders):
+            self._notify_lost(serial)
+
+    def _notify_lost(self, serial: int) -> None:
+        if serial not in self.holders or serial in self._reported_lost:
+            return
+        session, number, _ = self.holders[serial]
+        self._reported_lost.add(serial)
+        self.lost += 1
+        self.stopping_until = self._context.now + STOPPING
+        notice = LckLostNotice(LckNotice.LOST, LCK_LOST_NOTICE.size, CsError.OK, number)
+        self._context.event_at_once(session.client.id, LCK_LOST_NOTICE.pack(notice))
+
+    def _on_lock_removed(self, serial: int, result: Result) -> None:
+        """Forget a local holder whose lock is no longer in the table. Notify it if the lock was revoked."""
+        if (uncollected := self._tickets.get(serial)) is not None:
+            uncollected.outcome = _outcome(LckRequest.WAIT, *ANSWERS[result])
+        elif result is Result.LOST:
+            self._notify_lost(serial)
+        session, number, _ = self.holders[serial]
+        self.drop_holder(serial)
+        session.locks.pop(number, None)
+
+    def reconcile(self) -> None:
+        """Compare local requests with the table, and report missed grants."""
+        here, table = self._context.nodeid, self._table
+        for serial, pending in list(self._pending.items()):
+            resource = table.locks.get(Key(here, serial))
+            lock = resource.held.get(Key(here, serial)) if resource is not None else None
+            if resource is not None and lock is not None and serial not in self.holders:
+                self.on_outcome(lock, Result.GRANTED)
+                if serial in self.holders:
+                    table.notify_first_waiter(resource, lock)
+            elif resource is None and pending.withheld and pending.cancelled:
+                if pending.session.locks.get(pending.lock) == serial:  # the client has closed the resource
+                    del pending.session.locks[pending.lock]
+                self._report(serial, pending, Result.NOT_QUEUED)
+            elif resource is None and pending.withheld and not self._is_leaving:
+                pending.withheld = False  # a merge dropped the grant, so queue the request again
+                self._outbox.send(pending.message._replace(time=self._context.wall_time))
+
+    def report_dropped(self) -> None:
+        """Tell the local holders whose locks a merge has dropped."""
+        for serial in list(self.holders):
+            if Key(self._context.nodeid, serial) not in self._table.locks:
+                self._on_lock_removed(serial, Result.LOST)
+
+
+def _outcome(
+    request: LckRequest, error: CsError, status: LckStatus, *, ticket: int = 0, number: int = 0
+) -> bytes:
+    size = LCK_LOCK_RESPONSE.size
+    return LCK_LOCK_RESPONSE.pack(LckLockResponse(request, size, error, ticket, number, status))

@@ -1,0 +1,437 @@
+"""The replicated lock table. It is identical on all nodes, which apply the same operations in total order.
+
+A resource has any number of shared holders or one exclusive holder. When a resource becomes free, the oldest
+exclusive request is granted. If there is none, all shared requests are granted. A request that has waited for
+a long time is escalated, and then goes before all newer requests of either mode.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum
+from itertools import islice
+from typing import NamedTuple
+
+from aisexec.services.base.serials import Key
+from aisexec.services.data.lck.limits import LCK_CYCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
+from aisexec_ipc.layouts.lck import LckFlag, LckMode
+
+_MICROSECOND = 1000
+
+
+class Owner(NamedTuple):
+    """The owner of a lock for deadlock detection: one thread of one client connection."""
+
+    nodeid: int
+    client: int
+    thread: int
+
+
+class Lock:
+    """A lock that is held or waited for."""
+
+    __slots__ = ("flags", "key", "mode", "number", "opened", "orphan", "owner", "pid", "signal", "since")
+
+    def __init__(
+        self,
+        key: Key,
+        opened: Key,
+        owner: Owner,
+        pid: int,
+        mode: int,
+        flags: int,
+        since: int,
+        signal: int = 0,
+    ) -> None:
+        self.key = key
+        self.opened = opened
+        """The open resource handle through which the lock was requested."""
+        self.owner = owner
+        self.pid = pid
+        self.mode = mode
+        self.flags = flags
+        self.signal = signal
+        """A client-supplied value that is passed to the lock holders which block this request."""
+        self.orphan = False
+        """True if the lock has outlived its resource handle (SA_LCK_LOCK_ORPHAN)."""
+        self.since = since
+        """Time of the request, and later of the grant, in nanoseconds since 1970."""
+        self.number = 0
+        """The fencing token, higher than that of every earlier grant; 0 while the request waits."""
+
+
+class Resource:
+    """A lockable name. It exists while a client has it open or an orphan lock holds it."""
+
+    __slots__ = ("escalated", "held", "name", "opens", "waiting")
+
+    def __init__(self, name: bytes) -> None:
+        self.name = name
+        self.opens: dict[Key, dict[Key, Lock]] = {}
+        """For each open handle, the locks that were requested through it."""
+        self.held: dict[Key, Lock] = {}
+        self.waiting: dict[Key, Lock] = {}
+        """Waiting requests, oldest first."""
+        self.escalated: dict[Key, Lock] = {}
+        """The waiting requests that have waited long enough to get priority. Always a subset of `waiting`."""
+
+    @property
+    def exclusive(self) -> bool:
+        """True if the resource is held in exclusive mode, and therefore by one lock only."""
+        return any(lock.mode == LckMode.EXCLUSIVE for lock in islice(self.held.values(), 1))
+
+
+class Result(Enum):
+    """What happened to a lock request or to a held lock."""
+
+    GRANTED = "granted"
+    WAITS = "queued behind a conflicting lock"
+    WAITS_IN_CYCLE = "queued in a wait-for cycle that a notified holder may still break"
+    NOT_QUEUED = "not free and not allowed to wait, or cancelled"
+    NO_QUORUM = "granting is suspended and the request is not allowed to wait"
+    DUPLICATE = "the handle already holds the resource exclusively"
+    DEADLOCK = "waiting would deadlock"
+    ORPHANED = "blocked by an orphan lock"
+    NO_MORE = "the table is full"
+    CLOSED = "the client closed the resource"
+    LOST = "revoked; another client may hold it"
+
+
+class Outcome(NamedTuple):
+    """The result for a lock or request, which the requesting node must report to its client."""
+
+    lock: Lock
+    result: Result
+
+
+class Blocking(NamedTuple):
+    """A notification to the holder of the lock `held` that the request `by` is waiting for that lock."""
+
+    held: Lock
+    by: Lock
+
+
+class Table:
+    """All resources and locks of the cluster. Operations append their results to `outcomes`."""
+
+    def __init__(self) -> None:
+        self.resources: dict[bytes, Resource] = {}
+        self.locks: dict[Key, Resource] = {}
+        self.opens = 0
+        self.waiting = 0
+        self.number = 0
+        """The highest fencing token that has been granted or reserved with a grant."""
+        self.is_granting = False
+        """False during a membership change, and while this partition is not allowed to grant locks."""
+        self.restricted_to: frozenset[bytes] | None = None
+        """The only resources that may be granted, or None for no restriction. It is set under Claim.OWN."""
+        self._only_shared: frozenset[bytes] = frozenset()
+        """Those of `restricted_to` that another partition may have granted in shared mode (rule SHARED)."""
+        self.present: frozenset[int] = frozenset()
+        """The current members. Waiting requests from other nodes are not granted."""
+        self.outcomes: list[Outcome] = []
+        self.blocking: list[Blocking] = []
+        self._waits: dict[Owner, dict[Key, Lock]] = {}
+        self._ungranted_at = 0
+        """The time of the latest operation that might have granted a lock while granting was suspended here.
+
+        A lost node may have made that grant, with a fencing token based on this time.
+        """
+
+    @property
+    def grants_everything(self) -> bool:
+        """True if granting is neither suspended nor restricted to some resources."""
+        return self.is_granting and self.restricted_to is None
+
+    def token_bound(self, unseen: int) -> int:
+        """Return the highest fencing token that another node can have used after `unseen` more grants."""
+        passed = self._ungranted_at // _MICROSECOND
+        return max(self.number, passed) + unseen * LCK_NUMBERS if unseen else self.number
+
+    def take_outcomes(self) -> list[Outcome]:
+        """Return and clear the outcomes collected since the last call."""
+        outcomes, self.outcomes = self.outcomes, []
+        return outcomes
+
+    # Resources.
+
+    def open(self, name: bytes, key: Key, *, create: bool) -> bool:
+        """Open a handle on a resource. Return False if the resource does not exist and `create` is False."""
+        resource = self.resources.get(name)
+        if resource is None:
+            if not create:
+                return False
+            resource = self.resources[name] = Resource(name)
+        self.opens += key not in resource.opens
+        resource.opens.setdefault(key, {})
+        return True
+
+    def close(self, name: bytes, key: Key, time: int) -> None:
+        """Close one handle and remove its locks. Held locks with the ORPHAN flag stay, as orphans."""
+        resource = self.resources.get(name)
+        if resource is None or key not in resource.opens:
+            return
+        for lock in list(resource.opens[key].values()):
+            if lock.number and lock.flags & LckFlag.ORPHAN:
+                lock.orphan = True
+                self.outcomes.append(Outcome(lock, Result.CLOSED))
+            else:
+                self._remove(resource, lock, Result.CLOSED)
+        del resource.opens[key]
+        self.opens -= 1
+        self._serve(resource, time)
+
+    def leave(self, nodeid: int, time: int) -> None:
+        """Close all handles of a node's clients."""
+        for resource in list(self.resources.values()):
+            for key in [key for key in resource.opens if key.nodeid == nodeid]:
+                self.close(resource.name, key, time)
+
+    # Locks.
+
+    def request(self, name: bytes, lock: Lock) -> None:
+        """Grant, queue or reject a lock request."""
+        if not self.is_granting:
+            self._ungranted_at = max(self._ungranted_at, lock.since)
+        resource = self.resources.get(name)
+        if resource is None or lock.opened not in resource.opens:
+            self.outcomes.append(Outcome(lock, Result.CLOSED))
+        elif len(self.locks) >= LCK_LOCKS_MAX:
+            self.outcomes.append(Outcome(lock, Result.NO_MORE))
+        elif self._is_duplicate(resource, lock):
+            self.outcomes.append(Outcome(lock, Result.DUPLICATE))
+        elif self._grants(resource, lock) and self._is_free_for(resource, lock):
+            self._grant(resource, lock, lock.since)
+        elif lock.flags & LckFlag.NO_QUEUE:
+            is_known = self._grants(resource, lock) or (self.is_granting and resource.held)
+            self.outcomes.append(Outcome(lock, Result.NOT_QUEUED if is_known else Result.NO_QUORUM))
+        elif lock.flags & LckFlag.ORPHAN and any(held.orphan for held in resource.held.values()):
+            self.outcomes.append(Outcome(lock, Result.ORPHANED))
+        else:
+            self._wait_or_deadlock(resource, lock)
+
+    def _wait_or_deadlock(self, resource: Resource, lock: Lock) -> None:
+        cycle = self._find_cycle(resource, lock)
+        if cycle is not None and not any(held.flags & LckFlag.NOTIFY_HOLDER for held in cycle):
+            self.outcomes.append(Outcome(lock, Result.DEADLOCK))
+            return
+        self._queue(resource, lock)
+        self.outcomes.append(Outcome(lock, Result.WAITS if cycle is None else Result.WAITS_IN_CYCLE))
+        self._notify_holders(resource, lock)
+
+    def check_deadlock(self, key: Key, time: int) -> None:
+        """Fail a waiting request with DEADLOCK if it is still part of a wait-for cycle."""
+        resource = self.locks.get(key)
+        if resource is not None and key in resource.waiting:
+            lock = resource.waiting[key]
+            if self._find_cycle(resource, lock) is not None:
+                self._remove(resource, lock, Result.DEADLOCK)
+                self._serve(resource, time)
+
+    def purge(self, name: bytes, time: int) -> None:
+        """Release the orphan locks on a resource."""
+        resource = self.resources.get(name)
+        if resource is not None:
+            for lock in [lock for lock in resource.held.values() if lock.orphan]:
+                self._remove(resource, lock, None)
+            self._serve(resource, time)
+
+    def unlock(self, key: Key, time: int) -> bool:
+        """Release a held lock or cancel a waiting request. Return False if the key is unknown."""
+        resource = self.locks.get(key)
+        if resource is None:
+            return False
+        waiting = resource.waiting.get(key)
+        self._remove(resource, waiting or resource.held[key], Result.NOT_QUEUED if waiting else None)
+        self._serve(resource, time)
+        return True
+
+    def escalate(self, key: Key, time: int) -> None:
+        """Give a waiting request priority over all newer ones, so that it cannot starve."""
+        resource = self.locks.get(key)
+        if resource is not None and key in resource.waiting:
+            resource.escalated[key] = resource.waiting[key]
+            self._serve(resource, time)
+
+    def force_release(self, name: bytes, nodeid: int, pid: int, time: int) -> None:
+        """Revoke the locks that one process holds on a resource."""
+        resource = self.resources.get(name)
+        if resource is not None:
+            for lock in list(resource.held.values()):
+                if (lock.key.nodeid, lock.pid) == (nodeid, pid):
+                    self._remove(resource, lock, Result.LOST)
+            self._serve(resource, time)
+
+    def set_granting(self, time: int, *, allowed: bool, own: bool = False, upgrades: bool = False) -> None:
+        """Resume or suspend granting. If `own` is set, grant only resources that members already hold.
+
+        A resource that they share is then granted only in shared mode, unless `upgrades` is set.
+        """
+        self.is_granting, self._ungranted_at = allowed, 0
+        if not own:
+            self.restricted_to = None
+        elif self.restricted_to is None:
+            held = list(filter(self._is_held_by_member, self.resources.values()))
+            self.restricted_to = frozenset(resource.name for resource in held)
+            self._only_shared = frozenset(one.name for one in held if not (one.exclusive or upgrades))
+        for resource in list(self.resources.values()) if allowed else ():
+            self._serve(resource, time)
+
+    def notify_first_waiter(self, resource: Resource, lock: Lock) -> None:
+        """Tell the new holder of `lock` about the first waiting request, if the two conflict.
+
+        Only holders that asked for waiter notifications are told.
+        """
+        if resource.waiting and lock.flags & LckFlag.NOTIFY_HOLDER:
+            first = next(iter(resource.waiting.values()))
+            if LckMode.EXCLUSIVE in (lock.mode, first.mode):
+                self.blocking.append(Blocking(lock, first))
+
+    def held(self, key: Key) -> Lock | None:
+        """Return the lock with this key if it is held and its resource has no waiters, else None."""
+        resource = self.locks.get(key)
+        return None if resource is None or resource.waiting else resource.held.get(key)
+
+    # Reading and replacing the whole table.
+
+    def __iter__(self) -> Iterator[tuple[Resource, Lock]]:
+        for resource in self.resources.values():
+            for lock in (*resource.held.values(), *resource.waiting.values()):
+                yield resource, lock
+
+    def replace(self, resources: Iterable[tuple[bytes, Iterable[Key], Iterable[Lock]]]) -> None:
+        """Replace the table's contents with the result of a merge: (name, open handles, locks) tuples."""
+        self.resources, self.locks, self._waits = {}, {}, {}
+        self.opens = self.waiting = 0
+        for name, opens, locks in resources:
+            resource = self.resources[name] = Resource(name)
+            resource.opens.update((key, {}) for key in opens)
+            self.opens += len(resource.opens)
+            for lock in locks:
+                (self._hold if lock.number else self._queue)(resource, lock)
+
+    # Rules.
+
+    def _is_held_by_member(self, resource: Resource) -> bool:
+        return any(lock.key.nodeid in self.present and not lock.orphan for lock in resource.held.values())
+
+    def _grants(self, resource: Resource, lock: Lock) -> bool:
+        if self.restricted_to is None:
+            return self.is_granting
+        is_upgrade = lock.mode == LckMode.EXCLUSIVE and resource.name in self._only_shared
+        return self.is_granting and resource.name in self.restricted_to and not is_upgrade
+
+    def _is_duplicate(self, resource: Resource, lock: Lock) -> bool:
+        return lock.mode == LckMode.EXCLUSIVE and any(
+            one.number and one.mode == LckMode.EXCLUSIVE for one in resource.opens[lock.opened].values()
+        )
+
+    def _is_free_for(self, resource: Resource, lock: Lock) -> bool:
+        """Return True if a new request can be granted at once.
+
+        A shared request may overtake escalated (long-waiting) requests only if its thread already holds the
+        resource.
+        """
+        if not resource.held:
+            return not resource.waiting or self._next(resource) is None
+        if lock.mode == LckMode.EXCLUSIVE or resource.exclusive:
+            return False
+        return not resource.escalated or any(held.owner == lock.owner for held in resource.held.values())
+
+    def _first(self, locks: Mapping[Key, Lock], *modes: LckMode) -> Lock | None:
+        """Return the first request in one of `modes` whose node is a current member."""
+        return next(
+            (lock for lock in locks.values() if lock.mode in modes and lock.key.nodeid in self.present), None
+        )
+
+    def _next(self, resource: Resource) -> Lock | None:
+        """Return the waiting request that can be granted now, or None."""
+        if resource.exclusive:
+            return None
+        if resource.escalated and (lock := self._first(resource.escalated, *LckMode)) is not None:
+            return lock if not resource.held or lock.mode == LckMode.SHARED else None
+        if not resource.held and (lock := self._first(resource.waiting, LckMode.EXCLUSIVE)) is not None:
+            return lock
+        return self._first(resource.waiting, LckMode.SHARED)
+
+    def _serve(self, resource: Resource, time: int) -> None:
+        if not self.is_granting and resource.waiting:
+            self._ungranted_at = max(self._ungranted_at, time)
+        while resource.waiting and (lock := self._next(resource)) and self._grants(resource, lock):
+            self._unqueue(resource, lock)
+            self._grant(resource, lock, time)
+        if not resource.opens and not resource.held:
+            self.resources.pop(resource.name, None)
+
+    def _grant(self, resource: Resource, lock: Lock, time: int) -> None:
+        assert not resource.held or (lock.mode == LckMode.SHARED and not resource.exclusive)
+        lock.since = time
+        lock.number = max(self.number + 1, time // _MICROSECOND)
+        self.number = lock.number + LCK_NUMBERS - 1
+        self._hold(resource, lock)
+        self.outcomes.append(Outcome(lock, Result.GRANTED))
+        self.notify_first_waiter(resource, lock)
+
+    def _notify_holders(self, resource: Resource, lock: Lock) -> None:
+        """Queue a notification for each holder that blocks `lock` and asked to be told of waiters."""
+        for held in resource.held.values():
+            if (
+                held.flags & LckFlag.NOTIFY_HOLDER
+                and not held.orphan
+                and LckMode.EXCLUSIVE in (held.mode, lock.mode)
+            ):
+                self.blocking.append(Blocking(held, lock))
+
+    def _hold(self, resource: Resource, lock: Lock) -> None:
+        self.locks[lock.key] = resource
+        resource.held[lock.key] = lock
+        if not lock.orphan:
+            resource.opens[lock.opened][lock.key] = lock
+
+    def _queue(self, resource: Resource, lock: Lock) -> None:
+        self.locks[lock.key] = resource
+        resource.waiting[lock.key] = resource.opens[lock.opened][lock.key] = lock
+        self._waits.setdefault(lock.owner, {})[lock.key] = lock
+        self.waiting += 1
+
+    def _unqueue(self, resource: Resource, lock: Lock) -> None:
+        del resource.waiting[lock.key], self.locks[lock.key], resource.opens[lock.opened][lock.key]
+        resource.escalated.pop(lock.key, None)
+        mine = self._waits[lock.owner]
+        del mine[lock.key]
+        if not mine:
+            del self._waits[lock.owner]
+        self.waiting -= 1
+
+    def _remove(self, resource: Resource, lock: Lock, result: Result | None) -> None:
+        if lock.key in resource.waiting:
+            self._unqueue(resource, lock)
+        else:
+            del resource.held[lock.key], self.locks[lock.key]
+            if not lock.orphan:
+                del resource.opens[lock.opened][lock.key]
+        if result is not None:
+            self.outcomes.append(Outcome(lock, result))
+
+    def _find_cycle(self, resource: Resource, lock: Lock) -> list[Lock] | None:
+        """Detect whether waiting for `lock` would deadlock. Return None if it would not.
+
+        Otherwise return the held locks that the search visited. See E. G. Coffman et al., System Deadlocks,
+        1971.
+        """
+        seen: dict[Owner, Lock] = {}
+        ahead = [(resource, lock)]
+        steps = 0
+        while ahead:
+            where, wanted = ahead.pop()
+            for held in where.held.values():
+                steps += 1
+                if steps > LCK_CYCLE_STEPS_MAX:
+                    return None
+                if LckMode.EXCLUSIVE not in (held.mode, wanted.mode) or held.orphan or held.owner in seen:
+                    continue
+                seen[held.owner] = held
+                if held.owner == lock.owner:
+                    return list(seen.values())
+                ahead += [(self.locks[key], one) for key, one in self._waits.get(held.owner, {}).items()]
+        return None

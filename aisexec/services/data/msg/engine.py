@@ -1,0 +1,331 @@
+"""The message service (SA Forum B.03.01): replicated queues that keep messages until a client reads them.
+
+Every node has all queues and messages, and changes them by operations in the total order.
+docs/protocol/services.md describes the protocol. The modules are:
+
+    requests, queries, tracking, connection         requests of local clients
+    reading, reader, request_reply, capacity        delivery of messages, replies and notifications
+    messages, codec                                 what nodes multicast, and its encoding
+    operations, table, queue, groups, items         the replicated state machine
+    sync, snapshot, partitions, incarnations        the state exchange after a membership change
+    merge, merge_messages, transfer                 the merge rules, and the transfer of missing contents
+    expiry                                          retention times of closed queues
+    persistence, records                            durable queues
+    work                                            work queues, whose messages are acknowledged
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import Enum, auto
+from functools import partial
+from typing import ClassVar, cast
+
+from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.exchange import STATE_HEAD, Origin
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.data.evt.engine import Evt
+from aisexec.services.data.msg import codec
+from aisexec.services.data.msg.capacity import Capacity
+from aisexec.services.data.msg.codec import Function
+from aisexec.services.data.msg.expiry import Expiry
+from aisexec.services.data.msg.limits import MSG_UNSENT_BYTES_MAX, MSG_UNSENT_MAX, read_limits
+from aisexec.services.data.msg.messages import SERVICE, Complete, Epoch, Expire
+from aisexec.services.data.msg.operations import Operations
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.queries import oldest
+from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.requests import Requests
+from aisexec.services.data.msg.sync import Sync
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.transfer import Missing, Transfer
+from aisexec.services.data.msg.work import messages as work_messages
+from aisexec.services.data.msg.work.replica import Replica
+from aisexec.services.data.msg.work.requests import WorkRequests
+from aisexec.services.durable.engine import Durable
+from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.layouts.msg import SERVICE_NAME
+
+
+class Mode(Enum):
+    """The operating mode of the message service. Clients' sends and reads proceed only in SERVING."""
+
+    SYNCHRONISING = auto()
+    ACTIVATED = auto()
+    """The table is synchronised, but reading has not resumed. The node may be waiting for quorum."""
+    SERVING = auto()
+    SUSPENDED = auto()
+    """Quorum was lost without a membership change, and `partition: wait` is set."""
+
+
+class Msg(Service):
+    """The message service on one node."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec message service B.03.01"
+    subsystem: ClassVar[str] = "MSG"
+    socket: ClassVar[str | None] = SERVICE_NAME
+    syncs: ClassVar[bool] = True
+
+    def __init__(
+        self, context: Context, publisher: Evt | None = None, durable: Durable | None = None
+    ) -> None:
+        super().__init__(context)
+        self.table = table = Table()
+        table.synchronised = False
+        self._outbox = Outbox(context, MSG_UNSENT_MAX, MSG_UNSENT_BYTES_MAX)
+        self.calls = calls = Requests(context, table, self._outbox, read_limits(context.map))
+        self._persistence: Persistence | None = None
+        if durable is not None:
+            self._persistence = Persistence(context, table, durable, self._on_writable)
+        calls.persistence = calls.reading.persistence = self._persistence
+        self._expiry = Expiry(context, table, self._submit_expiry)
+        self._transfer = Transfer(context, table)
+        capacity = Capacity(context, publisher)
+        self.work = work = Replica(context, table, self._outbox, self._transfer, self._persistence)
+        self._work_calls = WorkRequests(context, table, self._outbox, calls, work)
+        self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity, work)
+        self._mode = Mode.SYNCHRONISING
+        self._synchronised_ring = 0
+        """The sequence number of the ring in which this node last completed a synchronisation."""
+        self._to_send: Sequence[Missing] = ()
+        self._sync = self._new_sync(0, Origin(0, context.nodeid))
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        """Create the service. It needs the event service for capacity notifications."""
+        durable = cast("Durable | None", others.get(Durable.id))
+        return cls(context, cast("Evt", others[Evt.id]), durable)
+
+    def _on_writable(self) -> None:
+        """Resume the readers and workers of durable queues."""
+        self.calls.reading.serve_all()
+        self.work.dispatch_all()
+        self._work_calls.workers.resume()
+
+    def counters(self) -> Mapping[str, int]:
+        table, calls, workers = self.table, self.calls, self._work_calls.workers
+        return {
+            "queues": len(table.queues),
+            "groups": len(table.groups),
+            "messages": table.messages,
+            "bytes": table.bytes,
+            "messages_incomplete": table.absent,
+            "oldest_s": self._oldest(),
+            "sent": calls.sent,
+            "full": calls.full,
+            "read": calls.reading.read + workers.delivered,
+            "waiting_readers": calls.reading.waiting + sum(one.wants for one in workers.sessions.values()),
+            "replies_too_late": calls.late,
+            "bytes_sent_to_joined_nodes": self._transfer.bytes_sent,
+        }
+
+    def _oldest(self) -> int:
+        """Return the age of the oldest queued message in seconds."""
+        sent = min(filter(None, map(oldest, self.table.queues.values())), default=0)
+        return max(0, self.context.wall_time - sent) // 10**9 if sent else 0
+
+    def start(self) -> None:
+        self._read_configuration()
+
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        """Read the settings again. A change of msg.partition can start or end a wait for quorum."""
+        self._read_configuration()
+        self.on_quorum_changed()
+
+    def _read_configuration(self) -> None:
+        map = self.context.map
+        self.calls.limits = read_limits(map)
+        self.calls.safe = map.text("msg.guarantee") == "safe"
+        self.calls.reading.removes_first = map.text("msg.removal") == "first"
+
+    # ------------------------------------------------------------- clients
+
+    def requests(self) -> Mapping[int, Request]:
+        return {**self.calls.handlers(), **self._work_calls.handlers()}
+
+    def on_connected(self, client: Client) -> None:
+        self.calls.connected(client)
+
+    def on_disconnected(self, client: Client) -> None:
+        self.calls.disconnected(client)
+        self._work_calls.workers.remove(client.id)
+
+    # ------------------------------------------------------------- executive messages
+
+    def messages(self) -> Mapping[int, Message]:
+        handlers: dict[int, Message] = {
+            function: Message(partial(self._on_operation, function), codec.MSG_OP.size)
+            for function in Function
+            if function <= Function.COMPLETE
+        }
+        handlers[Function.SEND] = Message(self._on_send, codec.MSG_SEND.size)
+        handlers[Function.REPLY] = Message(self._on_reply, codec.MSG_SEND.size)
+        handlers[Function.TAKEN] = Message(self._on_taken, codec.MSG_TAKEN.size)
+        handlers[Function.CONTENTS] = Message(self._on_contents, codec.MSG_CONTENTS.size)
+        handlers[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
+        for function in work_messages.Function:
+            handlers[function] = Message(partial(self._on_work, function), work_messages.WORK_HEAD.size)
+        return handlers
+
+    def _on_work(self, function: work_messages.Function, nodeid: int, message: bytes) -> None:
+        self._operations.on_work(nodeid, *work_messages.unpack(function, message))
+        self._work_calls.confirm()
+
+    def _on_operation(self, function: Function, nodeid: int, message: bytes) -> None:
+        serial, time = codec.unpack_stamp(message)
+        self.table.record(nodeid, serial)
+        operation = codec.unpack_operation(function, message)
+        if not isinstance(operation, Complete):
+            self._operations.apply(Key(nodeid, serial), time, operation)
+        elif operation.ring_seq == self._sync.ring_seq:
+            self._transfer.lacking.pop(nodeid, None)
+            self._release_results()
+            self.work.say_hello()
+
+    def _on_send(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_send(nodeid, codec.unpack_send(nodeid, message))
+
+    def _on_reply(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_reply(nodeid, codec.unpack_reply(message))
+
+    def _on_taken(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_taken(nodeid, codec.unpack_taken(message))
+
+    def _on_contents(self, nodeid: int, message: bytes) -> None:
+        """Replace placeholders with transferred messages, and serve the readers waiting for them."""
+        ring_seq, contents = codec.unpack_contents(message)
+        if ring_seq == self._sync.ring_seq:
+            for content in contents:
+                self.table.fill(*content)
+        self.calls.reading.serve_all(is_complete=not self.table.absent)
+        if self._persistence is not None and not self.table.absent:
+            self._persistence.on_transfer_complete()
+        if nodeid == self.context.nodeid:
+            self._transfer.on_delivered()
+        self._announce_if_complete()
+
+    def _announce_if_complete(self) -> None:
+        lacked = self.context.nodeid in self._transfer.lacking
+        if lacked and not self.table.absent and not self._outbox.closed:
+            self.calls.submit(Complete(self._sync.ring_seq))
+
+    def _release_results(self) -> None:
+        """Send the delayed results to clients, if all members have all messages and this node is serving."""
+        if not self._transfer.lacking and not self._outbox.closed:
+            self.calls.release_delayed_results()
+
+    def _submit_expiry(self, queue: Queue) -> None:
+        """Multicast a queue's expiry, if possible now. The expiry timer retries until the queue is gone."""
+        if not (self._outbox.closed or self._operations.is_blocked(queue) or queue.has_durable_messages):
+            self.calls.submit(Expire(queue.key, queue.close_time, keeps_unread=queue.durable))
+
+    # ------------------------------------------------------------- synchronisation
+
+    def on_configuration(self, change: Configuration) -> None:
+        self.table.synchronised = False
+        self.work.on_configuration(transitional=change.transitional)
+        self._work_calls.workers.on_ring_ended()
+        if self._persistence is not None:
+            self._persistence.stop()
+
+    def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
+        self._pause(Mode.SYNCHRONISING)
+        self._transfer.stop()
+        here, old_ring, lacking = self.context.nodeid, self._synchronised_ring, self._transfer.lacking
+        along = {*trans, here} if old_ring else {here}
+        self.calls.reading.epoch = Epoch(old_ring, min(along))
+        self.calls.reading.put_back()
+        # Nodes that lack different message contents count as separate partitions in the merge.
+        alike = {nodeid for nodeid in along if lacking.get(nodeid) == lacking.get(here)}
+        self._sync = self._new_sync(ring_id.seq, Origin(old_ring, min(alike)))
+
+    def _new_sync(self, ring_seq: int, origin: Origin) -> Sync:
+        return Sync(self.context, self.table, self.calls.reading, self._persistence, ring_seq, origin)
+
+    def sync_process(self) -> bool:
+        return self._sync.process()
+
+    def _on_state(self, nodeid: int, message: bytes) -> None:
+        if nodeid not in self.context.members_with(SERVICE):
+            raise AnomalyError("queue snapshot from a node that is not a member with the message service")
+        self._sync.on_state(nodeid, message)
+
+    def sync_activate(self) -> None:
+        """Install the merged table, and close the queues of departed nodes."""
+        context, table = self.context, self.table
+        groups = self.calls.tracking.groups()
+        self._to_send = ()
+        if merger := self._sync.take_merger():
+            self.calls.reading.mark_read_elsewhere(merger.was_read)
+            merger.install()
+            if self._persistence is not None and not merger.is_authoritative:
+                self._persistence.fail_discarded(merger.authority_applied)
+            self._to_send, self._transfer.lacking = merger.to_send, merger.lacking
+        elif self._transfer.lacking:
+            # All members lack the same contents, so none of them can supply any.
+            table.mark_absent_lost()
+            self._transfer.lacking = {}
+        present = context.members_with(SERVICE)
+        table.drop_departed(present, self._sync.wall_time, context.now)
+        self._synchronised_ring = self._sync.ring_seq
+        self.calls.reading.epoch = Epoch(self._sync.ring_seq, 0)
+        self._mode = Mode.ACTIVATED
+        self.work.on_activated(self._sync.ring_seq)
+        self._expiry.present = present
+        if ranges := table.incarnations.get(context.nodeid):
+            self._outbox.skip_serials(ranges[-1].last)
+        table.take_changes()
+        table.crossed = []
+        self.calls.tracking.compare(groups)
+
+    def on_synchronised(self) -> None:
+        """Resume serving clients if quorum allows, and start sending message contents that others lack."""
+        self.table.synchronised = True
+        self._expiry.watch_all()
+        self.on_quorum_changed()
+        self._transfer.start(self._to_send, self._sync.ring_seq)
+
+    @property
+    def _waits_for_quorum(self) -> bool:
+        context = self.context
+        if context.quorate or not context.options.votequorum:
+            return False
+        return context.map.text("msg.partition") == "wait"
+
+    def on_quorum_changed(self) -> None:
+        """Suspend or resume the service. It is suspended without quorum only if `partition: wait` is set."""
+        if not self.table.synchronised:
+            return
+        mode = self._mode
+        if self._waits_for_quorum:
+            self._pause(Mode.SUSPENDED if mode is Mode.SERVING else mode)
+        elif mode is not Mode.SERVING:
+            self._mode, self._outbox.closed = Mode.SERVING, False
+            if mode is Mode.ACTIVATED:
+                self.calls.reading.resume()
+            else:
+                self.calls.reading.unpause()
+            self._outbox.flush()
+            self._release_results()
+            self._announce_if_complete()
+        self._work_calls.resume()
+
+    def _pause(self, mode: Mode) -> None:
+        assert mode is not Mode.SERVING
+        self._mode = mode
+        self._outbox.closed = self.calls.reading.paused = True
+
+    # ------------------------------------------------------------- the send queue
+
+    @property
+    def wants_token(self) -> bool:
+        return self._outbox.waits_for_room or self._transfer.waits_for_room
+
+    def on_token_passed(self) -> None:
+        if self._outbox.waits_for_room:
+            self._outbox.flush()
+        if self._transfer.waits_for_room:
+            self._transfer.send_next()

@@ -1,0 +1,227 @@
+"""Merges the queue tables of several partitions. Every node computes the same result.
+
+Each partition has a version vector of the operations that it has applied. Suppose that a partition lacks
+something that an operation created, such as a message or a queue:
+
+* If the partition has applied the operation, then it has since deleted the object, which stays deleted.
+* Otherwise the object is new to the partition, and is kept.
+
+This is an observed-remove set without tombstones (A. Bieniusa et al., An optimized conflict-free replicated
+set, 2012).
+
+Where order matters, the partition with more nodes comes first, and then the one with the lowest node id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+
+from aisexec.services.base.serials import Key
+from aisexec.services.data.msg.groups import Group
+from aisexec.services.data.msg.incarnations import united
+from aisexec.services.data.msg.merge_messages import MessageMerge
+from aisexec.services.data.msg.messages import GroupEntry
+from aisexec.services.data.msg.partitions import Partition, resolve_durable_queues, unions
+from aisexec.services.data.msg.queue import Opener, Queue
+from aisexec.services.data.msg.table import Table, age
+from aisexec.services.data.msg.transfer import Missing
+
+
+class Merger:
+    """Computes the merge of all partitions' queues. Run `steps` to the end, and then call `install`."""
+
+    def __init__(self, partitions: Iterable[Partition], table: Table, here: int, now: float) -> None:
+        """Prepare a merge into this node's `table`. `here` is this node's id, `now` the monotonic time."""
+        self._partitions = sorted(partitions, key=lambda one: (-len(one.members), min(one.members)))
+        known_as = unions(pair for one in self._partitions for pair in one.moved.items())
+        for partition in self._partitions:
+            partition.follow(known_as)
+        self._table = table
+        own = next(one for one in self._partitions if here in one.members)
+        self.is_authoritative = own.is_authoritative
+        """True if this node's durable queues are up to date, so that the merge uses them."""
+        self._queues, self._moved = _one_for_each_name(_surviving_queues(self._partitions, now))
+        self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as)
+
+    @property
+    def to_send(self) -> Sequence[Missing]:
+        """The messages whose contents this node must send after the merge."""
+        return self._messages.to_send
+
+    @property
+    def lacking(self) -> dict[int, int]:
+        """Maps each node that lacks message contents to the lowest node id in its partition."""
+        return {
+            nodeid: min(partition.members)
+            for index, partition in enumerate(self._partitions)
+            if index in self._messages.lacking
+            for nodeid in partition.members
+        }
+
+    def steps(self) -> Iterator[None]:
+        """Merge the messages, in steps that are short enough not to hold up the token."""
+        return self._messages.merge(self._queues, self._moved)
+
+    def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
+        """Return True if a client in another partition may also have read this message.
+
+        `removal` is the operation by which this node removed the message. Partitions that applied it do not
+        count.
+        """
+        if not self.is_authoritative and queue in self._queues and self._queues[queue].durable:
+            return not self.authority_applied(*removal)
+        return self._messages.is_dropped(queue, stored, removal)
+
+    def authority_applied(self, nodeid: int, serial: int) -> bool:
+        """Return True if a partition with up-to-date durable state has applied and accepted an operation."""
+        return any(
+            one.is_authoritative and one.has_applied(nodeid, serial) and (nodeid, serial) not in one.refused
+            for one in self._partitions
+        )
+
+    def install(self) -> None:
+        """Replace this node's table with the merged one."""
+        partitions, table = self._partitions, self._table
+        # Only a node's own partition knows which replies the node awaits and which daemon run is current.
+        awaited = {
+            sender_id: reply
+            for one in partitions
+            for sender_id, reply in one.awaited.items()
+            if reply.nodeid in one.members
+        }
+        current = frozenset[int]().union(*(one.current & one.members for one in partitions))
+        groups = _groups(partitions, self._queues, self._moved)
+        table.replace(self._queues.values(), groups, awaited, self._messages.absent)
+        table.set_applied(united(one.incarnations for one in partitions), current)
+        table.refused.clear()
+        table.refused.extend(self._refused())
+        table.remember_moved(chain(*(one.moved.items() for one in partitions), self._moved.items()))
+        table.remember_unlinked(chain.from_iterable(one.unlinked for one in partitions))
+
+    def _refused(self) -> Iterator[Key]:
+        """Yield the keys of messages that no partition accepted or that were in an outdated queue."""
+        partitions = self._partitions
+        yield from (k for one in partitions for k in one.discarded_messages if not self.authority_applied(*k))
+        for key in dict.fromkeys(chain.from_iterable(one.refused for one in partitions)):
+            if all(key in one.refused or not one.has_applied(*key) for one in partitions):
+                yield key
+
+
+# Queues.
+
+
+def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Queue]:
+    """Yield the queues that survive the merge, without their messages.
+
+    A queue that one partition has unlinked or expired is deleted, unless another partition has opened it or
+    sent to it in the meantime. A queue that is still open always survives, but may lose its name.
+    """
+    durable, stale = resolve_durable_queues(partitions)
+    for key in dict.fromkeys(chain.from_iterable(one.queues for one in partitions)):
+        if key in stale:
+            continue
+        having = [one for one in partitions if key in one.queues]
+        holders = [one for one in having if key not in one.discarded]
+        queue = _merged_queue(key, holders, now)
+        queue.durable = key in durable
+        for partition in having:
+            opener = partition.queues[key].opener
+            if opener is not None and opener.key.nodeid in partition.members:
+                queue.opener = _first_opener(queue.opener, opener)
+        deciding = [one for one in partitions if one.is_authoritative or not queue.durable]
+        dropped = [one for one in deciding if one.has_dropped(key)]
+        unlinked = [one for one in holders if not one.queues[key].linked]
+        unlinked += [one for one in dropped if key in one.unlinked]
+        linked = [one for one in holders if one not in unlinked]
+        queue.linked = bool(linked) and _has_unseen_change(key, linked, unlinked)
+        if queue.opener is not None or (queue.linked and _has_unseen_change(key, linked, dropped)):
+            yield queue
+
+
+def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
+    """Return True if each of `others` lacks the last change that one of `holders` made to queue `key`."""
+    changes = [one.queues[key].changed for one in holders]
+    return all(any(not other.has_applied(*change) for change in changes) for other in others)
+
+
+def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
+    """Return an empty queue that combines the partitions' copies of it.
+
+    The attributes come from the first partition. The last change and the close time are the latest of all.
+    """
+    entries = [one.queues[key] for one in holders]
+    first = entries[0]
+    queue = Queue(key, first.name, first.attributes)
+    queue.set_thresholds(first.thresholds)
+    queue.reached = first.reached
+    queue.changed = max((entry.changed for entry in entries), key=age)
+    queue.close_time = max(entry.close_time for entry in entries)
+    queue.closed_at = now - min(entry.idle for entry in entries) / 1e9
+    return queue
+
+
+def _first_opener(*openers: Opener | None) -> Opener | None:
+    """Return the client that opened the queue first. That client keeps the queue after a merge."""
+    return min(filter(None, openers), key=lambda opener: (opener.time, opener.key), default=None)
+
+
+def _one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
+    """Merge linked queues that have the same name. Return the remaining queues and the new redirections.
+
+    The oldest queue absorbs the others. If it absorbs a durable queue and was not durable before, it takes
+    over that queue's creation flags and retention time, so that durable messages do not expire earlier than
+    promised.
+    """
+    found: dict[Key, Queue] = {}
+    names: dict[bytes, Queue] = {}
+    moved: dict[Key, Key] = {}
+    for queue in sorted(queues, key=lambda one: age(one.key)):
+        oldest = names.setdefault(queue.name, queue) if queue.linked else queue
+        if oldest is queue:
+            found[queue.key] = queue
+            continue
+        moved[queue.key] = oldest.key
+        if queue.durable and not oldest.durable:
+            oldest.flags, oldest.retention = queue.flags, queue.retention
+        oldest.absorb(queue)
+        oldest.opener = _first_opener(oldest.opener, queue.opener)
+    return found, moved
+
+
+# Groups.
+
+
+def _groups(
+    partitions: Sequence[Partition], queues: Mapping[Key, Queue], moved: Mapping[Key, Key]
+) -> dict[bytes, Group]:
+    """Merge the queue groups.
+
+    Groups of the same name become one group, with the policy of the oldest and the members of all. A group or
+    member that any partition has deleted stays deleted.
+    """
+    found: dict[bytes, Group] = {}
+    for name in dict.fromkeys(chain.from_iterable(one.groups for one in partitions)):
+        holders = [p for p in partitions if name in p.groups and not _is_deleted(partitions, p.groups[name])]
+        if not holders:
+            continue
+        oldest = min((one.groups[name] for one in holders), key=lambda entry: age(entry.key))
+        group = found[name] = Group(oldest.key, name, oldest.policy)
+        for holder in holders:
+            for key, inserted in holder.inserted[name].items():
+                queue = queues.get(moved.get(key, key))
+                if queue is None or not queue.linked or queue.key in group.members:
+                    continue
+                informed = (one for one in partitions if one.has_applied(*inserted))
+                if all(key in one.inserted.get(name, ()) for one in informed):
+                    group.insert(inserted, queue)
+        if group.members:
+            group.next = holders[0].groups[name].next % len(group.members)
+    return found
+
+
+def _is_deleted(partitions: Sequence[Partition], group: GroupEntry) -> bool:
+    """Return True if some partition has created this group and deleted it since."""
+    name, key = group.name, group.key
+    informed = (one for one in partitions if one.has_applied(*key))
+    return any(name not in one.groups or one.groups[name].key != key for one in informed)

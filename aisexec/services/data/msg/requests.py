@@ -1,0 +1,676 @@
+"""Requests of local clients to the message service: validate each, then answer it or multicast it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from aisexec.services.base.calls import request_table, requested_name, with_client_state
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Client, Context, Request
+from aisexec.services.base.tickets import BlockedCall, Tickets
+from aisexec.services.data.msg.codec import Function, pack_operation, pack_send
+from aisexec.services.data.msg.connection import Connection, Opened
+from aisexec.services.data.msg.limits import MSG_CALLS_MAX, MSG_TRACKS_MAX, Limits
+from aisexec.services.data.msg.messages import (
+    Close,
+    GroupCreate,
+    GroupDelete,
+    GroupInsert,
+    GroupRemove,
+    Open,
+    Operation,
+    Purge,
+    SetRetention,
+    SetThresholds,
+    Unlink,
+)
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.queries import Queries
+from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.reader import Get, Reader
+from aisexec.services.data.msg.reading import SECOND, Reading, received
+from aisexec.services.data.msg.request_reply import ReplyWaits
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.tracking import Tracking
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.msg import (
+    CALLS,
+    MSG_BROWSE_REQUEST,
+    MSG_DELIVERED_NOTICE,
+    MSG_GET_MANY_REQUEST,
+    MSG_GET_REQUEST,
+    MSG_GROUP_CREATE_REQUEST,
+    MSG_LIMIT_REQUEST,
+    MSG_LIST_REQUEST,
+    MSG_MEMBER_REQUEST,
+    MSG_NAME_REQUEST,
+    MSG_NUMBER_RESPONSE,
+    MSG_OPEN_REQUEST,
+    MSG_OPENED_NOTICE,
+    MSG_QUEUE_REQUEST,
+    MSG_RECEIVED_NOTICE,
+    MSG_REPLY_REQUEST,
+    MSG_RETENTION_REQUEST,
+    MSG_SEND_REQUEST,
+    MSG_THRESHOLDS_REQUEST,
+    MSG_THRESHOLDS_RESPONSE,
+    MSG_TRACK_REQUEST,
+    MSG_WAIT_REQUEST,
+    PRIORITIES,
+    MsgAckFlag,
+    MsgCreationFlag,
+    MsgDeliveredNotice,
+    MsgLimit,
+    MsgNotice,
+    MsgNumberResponse,
+    MsgOpenedNotice,
+    MsgOpenFlag,
+    MsgOpenRequest,
+    MsgPolicy,
+    MsgReceivedNotice,
+    MsgRequest,
+    MsgThresholdsResponse,
+)
+from aisexec_ipc.layouts.sa import NAME_MAX
+
+OPEN_FLAGS = int(
+    MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK | MsgOpenFlag.EMPTY | MsgOpenFlag.DURABLE
+)
+
+_ASYNC = frozenset({MsgRequest.QUEUE_OPEN_ASYNC, MsgRequest.SEND_ASYNC, MsgRequest.REPLY_ASYNC})
+_SENDING = frozenset({MsgRequest.SEND, MsgRequest.SEND_ASYNC})
+_REPLIES = frozenset({MsgRequest.REPLY, MsgRequest.REPLY_ASYNC})
+_NAMED: Mapping[MsgRequest, Callable[[bytes], Operation]] = {
+    MsgRequest.QUEUE_UNLINK: Unlink,
+    MsgRequest.GROUP_DELETE: GroupDelete,
+    MsgRequest.PURGE: Purge,
+}
+_DONE: Mapping[int, bytes] = {number: pack_response(number, CsError.OK) for number in MsgRequest}
+_send_head = MSG_SEND_REQUEST.struct.unpack_from
+_get_head = MSG_GET_REQUEST.struct.unpack_from
+
+Handler = Callable[[Connection, bytes], None]
+
+
+class Pending(NamedTuple):
+    """A client's request whose operation is in flight."""
+
+    conn: Connection
+    request: int
+    number: int = 0
+    """A value that depends on the request.
+
+    It is the queue handle for an open, the invocation for an asynchronous send or reply, and the sender id
+    for saMsgMessageSendReceive.
+    """
+    silent: bool = False
+    """True if the client did not ask for a delivery notification."""
+
+
+class Requests:
+    """Handles the requests of all local clients, and answers them when their operations are applied."""
+
+    def __init__(self, context: Context, table: Table, outbox: Outbox, limits: Limits) -> None:
+        self._context = context
+        self._table = table
+        self._outbox = outbox
+        self.limits = limits
+        self.persistence: Persistence | None = None
+        """The persistence layer, or None on a node without the durable service."""
+        self.safe = False
+        """True with `guarantee: safe`: a send is acknowledged only when all members have the message."""
+        self.connections: dict[int, Connection] = {}
+        self._tickets = Tickets[BlockedCall](context)
+        self.reading = Reading(
+            context, outbox, self._tickets, lambda serial: table.opened.get(Key(context.nodeid, serial))
+        )
+        self.reply_waits = ReplyWaits(context, outbox, self._tickets)
+        self.tracking = Tracking(context, table, self.connections)
+        self._queries = Queries(context, table, self._waiting_for)
+        self._pending: dict[int, Pending] = {}
+        self._delayed: list[tuple[Pending, CsError, int]] = []
+        """Results that are withheld from clients until all members have all messages.
+
+        They belong to safe sends delivered during a membership change, and to operations in flight when
+        quorum was lost.
+        """
+        self.sent = 0
+        self.full = 0
+        """Counts the sends that failed with QUEUE_FULL."""
+        self.late = 0
+        """Counts the replies that arrived after their caller had stopped waiting."""
+
+    def handlers(self) -> Mapping[int, Request]:
+        immediate: dict[MsgRequest, Handler] = {
+            MsgRequest.QUEUE_OPEN: self._on_open,
+            MsgRequest.QUEUE_OPEN_ASYNC: self._on_open,
+            MsgRequest.QUEUE_CLOSE: self._on_close,
+            MsgRequest.RETENTION_TIME_SET: self._on_retention_time_set,
+            MsgRequest.QUEUE_UNLINK: self._on_named,
+            MsgRequest.GROUP_CREATE: self._on_group_create,
+            MsgRequest.GROUP_INSERT: self._on_group_member,
+            MsgRequest.GROUP_REMOVE: self._on_group_member,
+            MsgRequest.GROUP_DELETE: self._on_named,
+            MsgRequest.SEND: self._on_send,
+            MsgRequest.SEND_ASYNC: self._on_send,
+            MsgRequest.SEND_RECEIVE: self._on_send,
+            MsgRequest.REPLY: self._on_reply,
+            MsgRequest.REPLY_ASYNC: self._on_reply,
+            MsgRequest.THRESHOLDS_SET: self._on_thresholds_set,
+            MsgRequest.PURGE: self._on_named,
+            MsgRequest.WAIT: self._on_wait,
+            MsgRequest.GIVE_UP: self._on_give_up,
+        }
+        deferrable: dict[MsgRequest, Handler] = {
+            MsgRequest.STATUS_GET: self._on_status_get,
+            MsgRequest.GROUP_TRACK: self._on_group_track,
+            MsgRequest.GROUP_TRACK_STOP: self._on_group_track_stop,
+            MsgRequest.GET: self._on_get,
+            MsgRequest.GET_MANY: self._on_get_many,
+            MsgRequest.CANCEL: self._on_cancel,
+            MsgRequest.THRESHOLDS_GET: self._on_thresholds_get,
+            MsgRequest.LIMIT_GET: self._on_limit_get,
+            MsgRequest.LIST: self._on_list,
+            MsgRequest.LIST_GROUPS: self._on_list,
+            MsgRequest.BROWSE: self._on_browse,
+        }
+        handlers = immediate | {number: self._deferring(handler) for number, handler in deferrable.items()}
+        served = {
+            number: with_client_state(self._context, self.connections.__getitem__, handler)
+            for number, handler in handlers.items()
+        }
+        return request_table(served, CALLS)
+
+    # Connections.
+
+    def connected(self, client: Client) -> None:
+        self.connections[client.id] = Connection(client)
+
+    def disconnected(self, client: Client) -> None:
+        """Close a departed client's queues and cancel its waiting calls."""
+        conn = self.connections.pop(client.id)
+        self._drop_call(self._tickets.on_disconnect(client.id))
+        self.reading.end_held(lambda held: held.client == client.id)
+        for ticket in tuple(self._tickets.made_by(client.id)):
+            self._drop_call(ticket)
+        for opened in conn.opens.values():
+            self.reading.end(opened.serial)
+            self.submit(Close(opened.serial), Pending(conn, MsgRequest.QUEUE_CLOSE))
+        for name in list(conn.tracks):
+            self.tracking.forget_unused(name)
+
+    def _drop_call(self, ticket: int) -> None:
+        call = self._tickets.get(ticket)
+        if isinstance(call, Get):
+            self.reading.forget(ticket, call)
+        elif call is not None:
+            self._tickets.drop(ticket)
+            if not call.outcome:
+                self.reply_waits.cancel(ticket)
+
+    def _answer(self, conn: Connection, request: int, error: CsError) -> None:
+        answer = _DONE[request] if error is CsError.OK else pack_response(request, error)
+        self._context.respond(conn.client.id, answer)
+
+    def _answer_number(self, conn: Connection, request: int, error: CsError, number: int) -> None:
+        answer = MsgNumberResponse(request, MSG_NUMBER_RESPONSE.size, error, number)
+        self._context.respond(conn.client.id, MSG_NUMBER_RESPONSE.pack(answer))
+
+    def _deferring(self, handler: Handler) -> Handler:
+        """Wrap a handler so that its requests wait until the client's asynchronous calls have finished."""
+
+        def handle(conn: Connection, message: bytes) -> None:
+            if conn.in_flight:
+                conn.deferred.append(lambda: handler(conn, message))
+            else:
+                handler(conn, message)
+
+        return handle
+
+    # Operations.
+
+    def submit(self, operation: Operation, pending: Pending | None = None) -> int:
+        """Multicast an operation and return its serial number. `pending` is answered on delivery."""
+        serial = self._outbox.next_serial()
+        if pending is not None:
+            self._pending[serial] = pending
+        self._outbox.submit([pack_operation(serial, self._context.wall_time, operation)])
+        return serial
+
+    def done(self, serial: int, error: CsError, number: int = 0) -> None:
+        """Report a local operation's result to its client. It is delayed if other members may lack the
+        change.
+        """
+        pending = self._pending.pop(serial, None)
+        if pending is None:
+            return
+        self.full += error is CsError.QUEUE_FULL
+        self.late += error is CsError.NOT_EXIST and pending.request in _REPLIES
+        if self._outbox.closed if self._table.synchronised else (self.safe and pending.request in _SENDING):
+            self._delayed.append((pending, error, number))
+        elif pending.conn.client.id in self.connections:
+            self._send_result(pending, error, number)
+            self._finish_async(pending)
+
+    def release_delayed_results(self) -> None:
+        """Send the delayed results, now that all members have all messages."""
+        delayed, self._delayed = self._delayed, []
+        for pending, error, number in delayed:
+            if pending.conn.client.id in self.connections:
+                self._send_result(pending, error, number)
+                self._finish_async(pending)
+
+    def _send_result(self, pending: Pending, error: CsError, number: int = 0) -> None:
+        conn, request = pending.conn, pending.request
+        if request in _ASYNC:
+            self._notify(pending, error)
+        elif request == MsgRequest.SEND_RECEIVE:
+            if error is not CsError.OK:
+                self.reply_waits.end(pending.number, error)
+        elif request == MsgRequest.PURGE:
+            self._answer_number(conn, request, error, number)
+        else:
+            self._answer(conn, request, error)
+
+    def _finish_async(self, pending: Pending) -> None:
+        """Count an asynchronous call as finished. After the last one, run the client's deferred requests."""
+        conn = pending.conn
+        if pending.request in _ASYNC:
+            conn.in_flight -= 1
+            assert conn.in_flight >= 0, "an asynchronous call finished twice"
+            while conn.deferred and not conn.in_flight:
+                conn.deferred.popleft()()
+
+    def _notify(self, pending: Pending, error: CsError) -> None:
+        """Send a client the notification with the result of an asynchronous call."""
+        if pending.request == MsgRequest.QUEUE_OPEN_ASYNC:
+            opened = MsgOpenedNotice(MsgNotice.OPENED, MSG_OPENED_NOTICE.size, error, pending.number)
+            self._context.event(pending.conn.client.id, MSG_OPENED_NOTICE.pack(opened))
+        elif not pending.silent:
+            size = MSG_DELIVERED_NOTICE.size
+            delivered = MsgDeliveredNotice(MsgNotice.DELIVERED, size, error, pending.number)
+            self._context.event(pending.conn.client.id, MSG_DELIVERED_NOTICE.pack(delivered))
+
+    # Queues.
+
+    def _on_open(self, conn: Connection, message: bytes) -> None:
+        request = MSG_OPEN_REQUEST.unpack(message)
+        name = requested_name(request.name)
+        durable = self._is_durable(name, request.open_flags)
+        error = self._check_open(conn, request, name)
+        if error is CsError.OK and durable:
+            error = self._check_durable()
+        if error is not CsError.OK:
+            self._answer(conn, request.id, error)
+            return
+        if request.id == MsgRequest.QUEUE_OPEN_ASYNC:
+            conn.in_flight += 1
+            self._answer(conn, request.id, CsError.OK)
+        flags = request.open_flags | MsgOpenFlag.DURABLE * durable
+        serial = self.submit(
+            Open(name, conn.client.pid, flags, request.attributes), Pending(conn, request.id, request.queue)
+        )
+        conn.opens[request.queue] = Opened(serial, name, request.open_flags)
+
+    def _is_durable(self, name: bytes, flags: int) -> bool:
+        if flags & MsgOpenFlag.DURABLE:
+            return True
+        known = self._table.names.get(name)
+        return self.persistence is not None and (
+            (known is not None and known.durable) or self.persistence.is_durable(name)
+        )
+
+    def _is_work_queue(self, name: bytes) -> bool:
+        queue = self._table.names.get(name)
+        return queue is not None and queue.is_work_queue
+
+    def _check_durable(self) -> CsError:
+        if self.persistence is None:
+            return CsError.NOT_SUPPORTED
+        return CsError.OK if self.persistence.may_change() else CsError.TRY_AGAIN
+
+    def _check_open(self, conn: Connection, request: MsgOpenRequest, name: bytes) -> CsError:
+        limits, attributes = self.limits, request.attributes
+        if request.open_flags & ~OPEN_FLAGS:
+            return CsError.BAD_FLAGS
+        if not name or request.queue in conn.opens:
+            return CsError.INVALID_PARAM
+        if self._is_work_queue(name):
+            return CsError.BAD_OPERATION
+        if len(conn.opens) >= limits.opens:
+            return CsError.NO_RESOURCES
+        if request.open_flags & MsgOpenFlag.CREATE:
+            if attributes.creation_flags & ~int(MsgCreationFlag.PERSISTENT):
+                return CsError.BAD_FLAGS
+            if attributes.retention_time < 0:
+                return CsError.INVALID_PARAM
+            if max(attributes.area_sizes) > limits.area_bytes:
+                return CsError.TOO_BIG
+            if sum(attributes.area_sizes) > limits.queue_bytes:
+                return CsError.TOO_BIG
+            if name not in self._table.names and len(self._table.queues) >= limits.queues:
+                return CsError.NO_RESOURCES
+        return CsError.TRY_AGAIN if self._outbox.full else CsError.OK
+
+    def opened(self, serial: int, error: CsError, queue: Queue | None) -> None:
+        """Report the result of a local open, and create the queue's reader.
+
+        If the client has closed the queue or disconnected in the meantime, a Close is already in flight.
+        """
+        pending = self._pending.pop(serial, None)
+        if pending is None or pending.conn.client.id not in self.connections:
+            return
+        conn, number = pending.conn, pending.number
+        wanted = conn.opens.get(number)
+        if wanted is not None and wanted.serial != serial:
+            wanted = None
+        if wanted is not None and queue is None:
+            del conn.opens[number]
+        self._send_result(pending, error)
+        if wanted is not None and queue is not None:
+            notice = b""
+            if wanted.flags & MsgOpenFlag.RECEIVE_CALLBACK:
+                size = MSG_RECEIVED_NOTICE.size
+                notice = MSG_RECEIVED_NOTICE.pack(
+                    MsgReceivedNotice(MsgNotice.RECEIVED, size, CsError.OK, number)
+                )
+            self.reading.begin(serial, conn, notice)
+        self._finish_async(pending)
+
+    def _on_close(self, conn: Connection, message: bytes) -> None:
+        opened = conn.opens.pop(MSG_QUEUE_REQUEST.unpack(message).queue, None)
+        if opened is None:
+            self._answer(conn, MsgRequest.QUEUE_CLOSE, CsError.BAD_HANDLE)
+            return
+        self.reading.end(opened.serial)
+        self.submit(Close(opened.serial), Pending(conn, MsgRequest.QUEUE_CLOSE))
+
+    def _on_named(self, conn: Connection, message: bytes) -> None:
+        """Handle a request whose only argument is a name: unlink, purge or group delete."""
+        request = MSG_NAME_REQUEST.unpack(message)
+        operation = _NAMED[MsgRequest(request.id)]
+        self.submit(operation(requested_name(request.name)), Pending(conn, request.id))
+
+    def _on_retention_time_set(self, conn: Connection, message: bytes) -> None:
+        request = MSG_RETENTION_REQUEST.unpack(message)
+        opened = conn.opens.get(request.queue)
+        if opened is None or request.retention_time <= 0:
+            error = CsError.BAD_HANDLE if opened is None else CsError.INVALID_PARAM
+            self._answer(conn, request.id, error)
+            return
+        self.submit(SetRetention(opened.serial, request.retention_time), Pending(conn, request.id))
+
+    def _on_thresholds_set(self, conn: Connection, message: bytes) -> None:
+        request = MSG_THRESHOLDS_REQUEST.unpack(message)
+        reader = self._reader(conn, request.queue)
+        reached, available = request.thresholds
+        if reader is None:
+            self._answer(conn, request.id, CsError.BAD_HANDLE)
+        elif any(
+            not low <= high <= area.size
+            for low, high, area in zip(available, reached, reader.queue.areas, strict=True)
+        ):
+            self._answer(conn, request.id, CsError.INVALID_PARAM)
+        else:
+            open_serial = conn.opens[request.queue].serial
+            self.submit(SetThresholds(open_serial, request.thresholds), Pending(conn, request.id))
+
+    def _on_thresholds_get(self, conn: Connection, message: bytes) -> None:
+        request = MSG_QUEUE_REQUEST.unpack(message)
+        reader = self._reader(conn, request.queue)
+        if reader is None:
+            self._answer(conn, request.id, CsError.BAD_HANDLE)
+            return
+        size = MSG_THRESHOLDS_RESPONSE.size
+        answer = MsgThresholdsResponse(request.id, size, CsError.OK, reader.queue.thresholds)
+        self._context.respond(conn.client.id, MSG_THRESHOLDS_RESPONSE.pack(answer))
+
+    # Groups.
+
+    def _on_group_create(self, conn: Connection, message: bytes) -> None:
+        request = MSG_GROUP_CREATE_REQUEST.unpack(message)
+        name, groups = requested_name(request.name), self._table.groups
+        if not name or request.policy not in tuple(MsgPolicy):
+            self._answer(conn, request.id, CsError.INVALID_PARAM)
+        elif name not in groups and len(groups) >= self.limits.groups:
+            self._answer(conn, request.id, CsError.NO_RESOURCES)
+        else:
+            self.submit(GroupCreate(name, request.policy), Pending(conn, request.id))
+
+    def _on_group_member(self, conn: Connection, message: bytes) -> None:
+        request = MSG_MEMBER_REQUEST.unpack(message)
+        kind = GroupInsert if request.id == MsgRequest.GROUP_INSERT else GroupRemove
+        group, queue = requested_name(request.group), requested_name(request.queue)
+        if kind is GroupInsert and self._is_work_queue(queue):
+            self._answer(conn, request.id, CsError.BAD_OPERATION)
+            return
+        self.submit(kind(group, queue, self.limits.queues_per_group), Pending(conn, request.id))
+
+    def _on_group_track(self, conn: Connection, message: bytes) -> None:
+        name = requested_name(MSG_TRACK_REQUEST.unpack(message).name)
+        if len(conn.tracks) >= MSG_TRACKS_MAX and name not in conn.tracks:
+            self._answer(conn, MsgRequest.GROUP_TRACK, CsError.NO_RESOURCES)
+        else:
+            self.tracking.track(conn, message, name)
+
+    def _on_group_track_stop(self, conn: Connection, message: bytes) -> None:
+        error, number = self.tracking.stop(conn, requested_name(MSG_NAME_REQUEST.unpack(message).name))
+        self._answer_number(conn, MsgRequest.GROUP_TRACK_STOP, error, number)
+
+    # Messages.
+
+    def _on_send(self, conn: Connection, message: bytes) -> None:
+        request, _, invocation, timeout, room, flags, *about, length, name = _send_head(message)
+        _, _, size, sender_size, priority = about
+        tail = message[MSG_SEND_REQUEST.size :]
+        if sender_size + size != len(tail):
+            raise BadMessageError(f"message size {size} does not match a request of {len(message)} bytes")
+        destination = name[:length]
+        error = self._check_send(flags, priority, size, destination if length <= NAME_MAX else b"")
+        if error is CsError.OK and request == MsgRequest.SEND_RECEIVE:
+            error = self._check_request(conn, destination)
+        elif error is CsError.OK and request == MsgRequest.SEND_ASYNC and not flags:
+            error = self._check_silent_send(conn, destination, priority, size)
+        if error is not CsError.OK:
+            self._answer(conn, request, error)
+            return
+        number, sender_id = invocation, 0
+        if request == MsgRequest.SEND_RECEIVE:
+            number = sender_id = self.reply_waits.begin(conn.client, timeout)
+            ticket = received(request, CsError.OK, ticket=sender_id)
+            self._context.respond(conn.client.id, ticket)
+        elif request == MsgRequest.SEND_ASYNC:
+            conn.in_flight += 1
+            self._answer(conn, request, CsError.OK)
+        self.sent += 1
+        pending = Pending(conn, request, number, not flags)
+        self._submit_message(pending, Function.SEND, room, sender_id, about, tail, destination)
+
+    def _submit_message(
+        self,
+        pending: Pending,
+        function: Function,
+        room: int,
+        sender_id: int,
+        about: Sequence[int],
+        tail: bytes,
+        destination: bytes = b"",
+    ) -> None:
+        """Multicast a Send or Reply. `about` is a MsgMessage; `tail` is the sender's name and the data."""
+        serial = self._outbox.next_serial()
+        self._pending[serial] = pending
+        context = self._context
+        head = (sender_id, context.wall_time, serial, context.nodeid, *about)
+        parts = pack_send(function, destination, self.limits.messages, room, head, tail)
+        self._outbox.submit(parts, safe=self.safe)
+
+    def _check_send(self, flags: int, priority: int, size: int, destination: bytes) -> CsError:
+        if flags & ~int(MsgAckFlag.DELIVERED):
+            return CsError.BAD_FLAGS
+        if priority >= PRIORITIES or not destination:
+            return CsError.INVALID_PARAM
+        if size > self.limits.message_bytes:
+            return CsError.TOO_BIG
+        table = self._table
+        if destination not in table.names and destination not in table.groups and not self._pending:
+            return CsError.NOT_EXIST
+        if table.bytes + size > self.limits.bytes:
+            return CsError.NO_RESOURCES
+        if table.is_durable(destination) and not self._may_merge:
+            error = self._check_durable()
+            if error is not CsError.OK:
+                return error
+        return CsError.TRY_AGAIN if self._outbox.full else CsError.OK
+
+    def _check_silent_send(self, conn: Connection, destination: bytes, priority: int, size: int) -> CsError:
+        """Return the error that a send will certainly get, or OK.
+
+        This is checked in advance for asynchronous sends without a delivery notification, which report no
+        later error.
+        """
+        if self._may_merge:
+            return CsError.OK
+        error = self._table.certain_error(destination, priority, size)
+        if error is CsError.NOT_EXIST and any(one.name == destination for one in conn.opens.values()):
+            return CsError.OK  # the client's open of this queue is still in flight
+        return error
+
+    @property
+    def _may_merge(self) -> bool:
+        """True while a merge may still add queues: during a membership change or while waiting for quorum."""
+        return not self._table.synchronised or self._outbox.closed
+
+    def _check_request(self, conn: Connection, destination: bytes) -> CsError:
+        group = self._table.groups.get(destination)
+        if group is not None and group.policy == MsgPolicy.BROADCAST:
+            return CsError.INVALID_PARAM
+        return CsError.NO_RESOURCES if self._has_too_many_calls(conn) else CsError.OK
+
+    def _on_reply(self, conn: Connection, message: bytes) -> None:
+        request = MSG_REPLY_REQUEST.unpack(message)
+        about = request.message
+        tail = message[MSG_REPLY_REQUEST.size :]
+        if about.sender_size + about.data_size != len(tail):
+            raise BadMessageError(f"reply size {about.data_size} does not match the request's length")
+        error = CsError.OK
+        if request.flags & ~int(MsgAckFlag.DELIVERED):
+            error = CsError.BAD_FLAGS
+        elif about.data_size > self.limits.message_bytes:
+            error = CsError.TOO_BIG
+        elif self._outbox.full:
+            error = CsError.TRY_AGAIN
+        elif request.id == MsgRequest.REPLY_ASYNC and not request.flags and not self._may_merge:
+            error = CsError.OK if request.sender_id in self._table.awaited else CsError.NOT_EXIST
+        if error is not CsError.OK:
+            self._answer(conn, request.id, error)
+            return
+        if request.id == MsgRequest.REPLY_ASYNC:
+            conn.in_flight += 1
+            self._answer(conn, request.id, CsError.OK)
+        pending = Pending(conn, request.id, request.invocation, not request.flags)
+        self._submit_message(pending, Function.REPLY, 0, request.sender_id, about, tail)
+
+    def _reader(self, conn: Connection, number: int) -> Reader | None:
+        opened = conn.opens.get(number)
+        return None if opened is None else self.reading.get(opened.serial)
+
+    def _on_get(self, conn: Connection, message: bytes) -> None:
+        _, _, number, timeout, room = _get_head(message)
+        reader, until = self._reader(conn, number), self._context.now + timeout / SECOND
+        if reader is None:
+            self._answer_get(conn, CsError.BAD_HANDLE)
+        elif self.reading.take(reader, conn.client.id, room, until):
+            pass
+        elif timeout <= 0:
+            self._answer_get(conn, CsError.TIMEOUT)
+        elif self._has_too_many_calls(conn):
+            self._answer_get(conn, CsError.NO_RESOURCES)
+        else:
+            self.reading.wait(reader, conn.client.id, room, until)
+
+    def _on_get_many(self, conn: Connection, message: bytes) -> None:
+        request = MSG_GET_MANY_REQUEST.unpack(message)
+        reader = self._reader(conn, request.queue)
+        if reader is None:
+            self._answer(conn, request.id, CsError.BAD_HANDLE)
+        else:
+            self.reading.take_many(reader, conn.client.id, request.most)
+
+    def _answer_get(self, conn: Connection, error: CsError) -> None:
+        self._context.respond(conn.client.id, received(MsgRequest.GET, error))
+
+    def _on_wait(self, conn: Connection, message: bytes) -> None:
+        ticket = MSG_WAIT_REQUEST.unpack(message).ticket
+        call = self._tickets.claim(conn.client, ticket)
+        if call is None:
+            self._context.respond(conn.client.id, received(MsgRequest.WAIT, CsError.NOT_EXIST))
+        elif isinstance(call, Get) and not call.outcome:
+            self.reading.serve(call.reader)
+
+    def _has_too_many_calls(self, conn: Connection) -> bool:
+        return len(self._tickets.made_by(conn.client.id)) >= MSG_CALLS_MAX
+
+    def _on_give_up(self, conn: Connection, message: bytes) -> None:
+        ticket = MSG_WAIT_REQUEST.unpack(message).ticket
+        call, pid = self._tickets.get(ticket), conn.client.pid
+        self.reading.end_held(lambda held: held.ticket == ticket and held.reader.conn.client.pid == pid)
+        error = CsError.NOT_EXIST
+        if isinstance(call, Get) and call.client.pid == pid and not call.outcome:
+            if call.waiter:
+                self.reading.end_wait(ticket, call, CsError.INTERRUPT)
+            else:
+                self.reading.forget(ticket, call)
+            error = CsError.OK
+        self._answer(conn, MsgRequest.GIVE_UP, error)
+
+    def _on_cancel(self, conn: Connection, message: bytes) -> None:
+        reader = self._reader(conn, MSG_QUEUE_REQUEST.unpack(message).queue)
+        error = CsError.BAD_HANDLE
+        if reader is not None:
+            error = CsError.OK if self.reading.interrupt(reader) else CsError.NOT_EXIST
+        self._answer(conn, MsgRequest.CANCEL, error)
+
+    # Queries.
+
+    def _on_status_get(self, conn: Connection, message: bytes) -> None:
+        queue = self._table.names.get(requested_name(MSG_NAME_REQUEST.unpack(message).name))
+        if queue is None:
+            self._answer(conn, MsgRequest.STATUS_GET, CsError.NOT_EXIST)
+        else:
+            self._queries.status(conn.client.id, queue)
+
+    def _on_limit_get(self, conn: Connection, message: bytes) -> None:
+        limits, wanted = self.limits, MSG_LIMIT_REQUEST.unpack(message).limit
+        number = {
+            MsgLimit.PRIORITY_AREA_SIZE: limits.area_bytes,
+            MsgLimit.QUEUE_SIZE: limits.queue_bytes,
+            MsgLimit.NUM_QUEUES: limits.queues,
+            MsgLimit.NUM_QUEUE_GROUPS: limits.groups,
+            MsgLimit.NUM_QUEUES_PER_GROUP: limits.queues_per_group,
+            MsgLimit.MESSAGE_SIZE: limits.message_bytes,
+            MsgLimit.REPLY_SIZE: limits.message_bytes,
+        }.get(wanted)  # type: ignore[call-overload]
+        error = CsError.INVALID_PARAM if number is None else CsError.OK
+        self._answer_number(conn, MsgRequest.LIMIT_GET, error, number or 0)
+
+    def _on_list(self, conn: Connection, message: bytes) -> None:
+        request = MSG_LIST_REQUEST.unpack(message)
+        if request.id == MsgRequest.LIST:
+            self._queries.list_queues(conn.client.id, request.skip)
+        else:
+            self._queries.list_groups(conn.client.id, request.skip)
+
+    def _on_browse(self, conn: Connection, message: bytes) -> None:
+        request = MSG_BROWSE_REQUEST.unpack(message)
+        queue = self._table.names.get(requested_name(request.name))
+        if queue is None:
+            self._answer(conn, MsgRequest.BROWSE, CsError.NOT_EXIST)
+        else:
+            self._queries.browse(conn.client.id, queue, request)
+
+    def _waiting_for(self, queue: Queue) -> int:
+        reader = self.reading.of(queue)
+        return 0 if reader is None else len(reader.waiting)

@@ -1,0 +1,60 @@
+"""The snapshot that a partition sends for a merge: its whole table, except the contents of messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
+
+from aisexec.services.data.msg import messages as m
+from aisexec.services.data.msg.items import head_of
+from aisexec.services.data.msg.limits import MSG_HEADS_MAX
+from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.table import Table
+from aisexec_ipc.layouts.msg import MsgAttributes
+from aisexec_ipc.layouts.sa import TIME_END
+
+
+def snapshot(table: Table, now: float) -> Iterator[m.Entry]:
+    """Yield the snapshot entries that describe a table. `now` is the monotonic time."""
+    for nodeid, ranges in table.incarnations.items():
+        for serials in ranges:
+            yield m.AppliedEntry(nodeid, serials, ended=serials != table.applied.get(nodeid))
+    yield from (m.MovedEntry(key, into) for key, into in table.moved.items())
+    yield from map(m.RefusedEntry, table.refused)
+    for queue in table.queues.values():
+        yield _live_entry(queue, now)
+        for priority, area in enumerate(queue.areas):
+            heads = map(head_of, chain(area.lost, area.messages))
+            while chunk := b"".join(islice(heads, MSG_HEADS_MAX)):
+                yield m.HeadsEntry(queue.key, priority, chunk)
+    for group in table.groups.values():
+        yield m.GroupEntry(group.key, group.name, group.policy, group.next)
+        for inserted, queue in group.members.values():
+            yield m.MemberEntry(inserted, queue.key, group.name)
+    yield from map(m.UnlinkedEntry, table.unlinked)
+    yield from (m.AwaitedEntry(sender_id, *reply) for sender_id, reply in table.awaited.items())
+    yield m.EndEntry()
+
+
+def is_complete(received: Sequence[m.Entry]) -> bool:
+    """Return whether the entries received so far are a whole snapshot."""
+    return bool(received) and isinstance(received[-1], m.EndEntry)
+
+
+def stored_entry(queue: Queue) -> m.QueueEntry:
+    """Return a queue's entry for the journal, without the fields that change while the queue is in use."""
+    attributes = MsgAttributes(tuple(area.size for area in queue.areas), queue.retention, queue.flags)
+    return m.QueueEntry(
+        queue.key, queue.name, attributes, queue.thresholds, queue.key, queue.linked, queue.durable
+    )
+
+
+def _live_entry(queue: Queue, now: float) -> m.QueueEntry:
+    idle = 0.0 if queue.opener is not None else now - queue.closed_at
+    return stored_entry(queue)._replace(
+        changed=queue.changed,
+        reached=queue.reached,
+        opener=queue.opener,
+        close_time=queue.close_time,
+        idle=min(max(0, int(idle * 1e9)), TIME_END),
+    )

@@ -1,0 +1,107 @@
+"""Synchronisation of the message service in a new ring: flush removals, exchange snapshots, and merge."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import Final
+
+from aisexec.services.base.exchange import Exchange, Origin
+from aisexec.services.base.messages import exec_id
+from aisexec.services.base.service import AnomalyError, Context
+from aisexec.services.data.msg import codec
+from aisexec.services.data.msg.merge import Merger
+from aisexec.services.data.msg.messages import SERVICE
+from aisexec.services.data.msg.partitions import Partition
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.reading import Reading
+from aisexec.services.data.msg.snapshot import is_complete, snapshot
+from aisexec.services.data.msg.table import Table
+from aisexec_ipc.layouts.sa import TIME_END
+
+STEPS_PER_VISIT: Final = 4
+"""The number of merge steps per token visit. A step handles up to MSG_HEADS_MAX messages."""
+
+
+class Phase(Enum):
+    """The progress of a synchronisation. The phases follow each other in this order."""
+
+    FLUSHING = auto()
+    """This node is resending the pending removals of messages that its clients have read."""
+    EXCHANGING = auto()
+    """The members compare where their tables come from, and exchange snapshots only if that differs.
+
+    If all tables have the same origin, this is the last phase.
+    """
+    MERGING = auto()
+
+
+class Sync:
+    """One synchronisation of the message service. It is abandoned if the membership changes again."""
+
+    def __init__(
+        self,
+        context: Context,
+        table: Table,
+        reading: Reading,
+        persistence: Persistence | None,
+        ring_seq: int,
+        origin: Origin,
+    ) -> None:
+        """Begin the exchange. Two members have the same `origin` if and only if they have the same table."""
+        self._context = context
+        self._table = table
+        self._reading = reading
+        self._persistence = persistence
+        self.ring_seq = ring_seq
+        self._phase = Phase.FLUSHING
+        self._exchange = Exchange(
+            context.nodeid,
+            exec_id(SERVICE, codec.Function.STATE),
+            codec.state_head(ring_seq, context.wall_time, origin),
+            lambda: map(codec.pack_entry, snapshot(table, context.now)),
+            codec.unpack_entries,
+        )
+        self._malformed: set[int] = set()
+        """The nodes that sent a malformed STATE message. The merge uses what has arrived from them."""
+        self._merger: Merger | None = None
+        self._steps: Iterator[None] = iter(())
+
+    @property
+    def wall_time(self) -> int:
+        """A wall-clock time that all members agree on: the latest that any of them has announced."""
+        return min(codec.newest_wall_time(self._exchange), TIME_END)
+
+    def on_state(self, nodeid: int, message: bytes) -> None:
+        """Add a member's STATE message to the exchange."""
+        try:
+            self._exchange.on_state(nodeid, message)
+        except AnomalyError:
+            self._malformed.add(nodeid)
+            raise
+
+    def process(self) -> bool:
+        """Do the work for one visit of the token, and return True when this node has finished."""
+        context = self._context
+        if self._phase is Phase.FLUSHING:
+            if not self._reading.flush_removals():
+                return False
+            self._phase = Phase.EXCHANGING
+        if self._phase is Phase.EXCHANGING:
+            if not self._exchange.send_next(context.members_with(SERVICE), context.multicast):
+                return False
+            versions = self._exchange.versions()
+            if len(versions) == 1:
+                return True
+            if not all(is_complete(one.entries) or one.members & self._malformed for one in versions):
+                return False
+            sources = frozenset[int]() if self._persistence is None else self._persistence.sources
+            partitions = [Partition(one.members, one.entries, sources) for one in versions]
+            self._merger = Merger(partitions, self._table, context.nodeid, context.now)
+            self._steps, self._phase = self._merger.steps(), Phase.MERGING
+        return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))
+
+    def take_merger(self) -> Merger | None:
+        """Hand over the finished merge, or return None if all members had the same table."""
+        merger, self._merger = self._merger, None
+        return merger

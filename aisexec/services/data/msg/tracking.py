@@ -1,0 +1,139 @@
+"""Group tracking: notify local clients when the members of a queue group change."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from aisexec.services.base.service import Context
+from aisexec.services.data.msg.connection import Connection
+from aisexec.services.data.msg.table import Change, Table
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import (
+    MSG_GROUP_CHANGED_NOTICE,
+    MSG_NOTIFICATION,
+    MSG_TRACK_REQUEST,
+    MSG_TRACK_RESPONSE,
+    MsgChange,
+    MsgGroupChangedNotice,
+    MsgNotice,
+    MsgNotification,
+    MsgRequest,
+    MsgTrackResponse,
+)
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import pack_name
+
+Items = Sequence[tuple[bytes, MsgChange]]
+"""The items of a notification: each queue's name and how it changed."""
+
+FLAGS = sum(Track)
+
+
+class Tracking:
+    """Handles tracking requests and sends the notifications."""
+
+    def __init__(self, context: Context, table: Table, connections: Mapping[int, Connection]) -> None:
+        self._context = context
+        self._table = table
+        self._connections = connections
+        self._number = 0
+
+    def track(self, conn: Connection, message: bytes, name: bytes) -> None:
+        """Handle a GROUP_TRACK request for the group `name`."""
+        request = MSG_TRACK_REQUEST.unpack(message)
+        flags, wanted = request.flags, request.flags & (Track.CHANGES | Track.CHANGES_ONLY)
+        group = self._table.groups.get(name)
+        listed: Items = ()
+        error = CsError.OK
+        if not flags or flags & ~FLAGS or wanted == Track.CHANGES | Track.CHANGES_ONLY:
+            error = CsError.BAD_FLAGS
+        elif group is None:
+            error = CsError.NOT_EXIST
+        elif flags & Track.CURRENT:
+            listed = [(queue.name, MsgChange.NO_CHANGE) for queue in group.queues]
+            if not request.room:
+                self._send(conn, name, group.policy, len(listed), listed)
+                listed = ()
+            elif request.room < len(listed):
+                listed, error = (), CsError.NO_SPACE
+        if wanted and error is CsError.OK:
+            conn.tracks[name] = wanted
+            self._table.tracked.add(name)
+        members, policy = (len(group.members), group.policy) if group is not None else (0, 0)
+        items = b"".join(map(_notification, listed))
+        size = MSG_TRACK_RESPONSE.size + len(items)
+        head = MsgTrackResponse(MsgRequest.GROUP_TRACK, size, error, len(listed), members, policy)
+        self._context.respond(conn.client.id, MSG_TRACK_RESPONSE.pack(head) + items)
+
+    def stop(self, conn: Connection, name: bytes) -> tuple[CsError, int]:
+        """Stop tracking a group. Return the result and the number of the last notification sent."""
+        tracked = conn.tracks.pop(name, None)
+        self.forget_unused(name)
+        return CsError.NOT_EXIST if tracked is None else CsError.OK, self._number
+
+    def forget_unused(self, name: bytes) -> None:
+        """Stop collecting a group's changes if no local client tracks it any more."""
+        if not any(name in conn.tracks for conn in self._connections.values()):
+            self._table.tracked.discard(name)
+
+    def notify(self, changes: Sequence[Change]) -> None:
+        """Notify the clients that track the changed groups. The changed queue is listed first."""
+        for change in changes:
+            changed = [(change.queue, change.change)]
+            rest = [(name, MsgChange.NO_CHANGE) for name in change.members if name != change.queue]
+            for conn in self._connections.values():
+                if flags := conn.tracks.get(change.group):
+                    listed = changed if flags == Track.CHANGES_ONLY else changed + rest
+                    self._send(conn, change.group, change.policy, len(change.members), listed)
+
+    def groups(self) -> dict[bytes, dict[bytes, bool]]:
+        """Return the tracked groups, each with its queues' names and whether they are open."""
+        return {
+            name: {queue.name: queue.opener is not None for queue in group.queues}
+            for name, group in self._table.groups.items()
+            if name in self._table.tracked
+        }
+
+    def compare(self, before: Mapping[bytes, Mapping[bytes, bool]]) -> None:
+        """Notify clients of the group changes made by a merge. `before` is the result of `groups()` before
+        it.
+        """
+        after = self.groups()
+        for name, old in before.items():
+            new = after.get(name, {})
+            policy = self._table.groups[name].policy if name in after else 0
+            changed = [(queue, MsgChange.REMOVED) for queue in old if queue not in new]
+            changed += [(queue, MsgChange.ADDED) for queue in new if queue not in old]
+            changed += [
+                (queue, MsgChange.STATE_CHANGED) for queue in new if queue in old and new[queue] != old[queue]
+            ]
+            self.notify([Change(name, policy, queue, change, list(new)) for queue, change in changed])
+            if name not in after:
+                self.on_group_deleted(name)
+
+    def on_group_deleted(self, name: bytes) -> None:
+        """End all tracking of a deleted group. A new group of the same name is not tracked."""
+        for conn in self._connections.values():
+            conn.tracks.pop(name, None)
+        self._table.tracked.discard(name)
+
+    def _send(self, conn: Connection, name: bytes, policy: int, members: int, listed: Items) -> None:
+        self._number += 1
+        items = b"".join(map(_notification, listed))
+        size = MSG_GROUP_CHANGED_NOTICE.size + len(items)
+        head = MsgGroupChangedNotice(
+            id=MsgNotice.GROUP_CHANGED,
+            size=size,
+            error=CsError.OK,
+            number=self._number,
+            notification_count=len(listed),
+            member_count=members,
+            policy=policy,
+            group=pack_name(name),
+        )
+        self._context.event(conn.client.id, MSG_GROUP_CHANGED_NOTICE.pack(head) + items)
+
+
+def _notification(listed: tuple[bytes, MsgChange]) -> bytes:
+    name, change = listed
+    return MSG_NOTIFICATION.pack(MsgNotification(change, pack_name(name)))

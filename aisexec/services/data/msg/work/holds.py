@@ -1,0 +1,189 @@
+"""The replicated record of which worker holds which job, and of the workers that wait for jobs.
+
+A held job stays in its queue. Queues shrink only at the front, so a job is removed by moving the first job to
+its position. The jobs before a held one have all been granted before, so jobs are first granted in order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+
+from aisexec.services.data.msg.items import content_of, size_of
+from aisexec.services.data.msg.limits import MSG_HELD_MAX, MSG_JOBS_MAX
+from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, with_failures, work_queue
+from aisexec.services.data.msg.work.messages import Settle, Worker
+from aisexec_ipc.layouts.msg_work import BATCH_BYTES_MAX, WorkOutcome
+
+
+@dataclass(slots=True)
+class Hold:
+    """A job that a worker has been granted."""
+
+    worker: Worker
+    position: int
+    """The job's position in its queue. It is out of date if the queue has been purged or replaced."""
+
+
+@dataclass(slots=True)
+class Line:
+    """The holds and waiting workers of the work queue with one name."""
+
+    queue: Queue | None = None
+    cursor: int = 0
+    """Every job of `queue` before this position is held."""
+    held: dict[bytes, Hold] = field(default_factory=dict)
+    """The holds, by the identity of their job."""
+    wants: dict[Worker, int] = field(default_factory=dict)
+    """The number of jobs that each waiting worker takes, in the order of their requests."""
+
+
+def has_room(queue: Queue, jobs: int, size: int) -> bool:
+    """Return whether a work queue can take `jobs` more jobs with `size` bytes in all."""
+    area = queue.areas[PRIORITY]
+    return area.used + size <= area.size and len(area.messages) + jobs <= MSG_JOBS_MAX
+
+
+class Holds:
+    """The holds of all work queues. It changes only by delivered messages, and only in a synchronised ring.
+
+    Invariant: a job has at most one hold.
+    """
+
+    def __init__(self, table: Table, changed: Callable[[Queue], None]) -> None:
+        """Create an empty record. `changed` is called with each queue whose jobs have changed."""
+        self._table = table
+        self._changed = changed
+        self.lines: dict[bytes, Line] = {}
+
+    def by_worker(self) -> dict[Worker, list[bytes]]:
+        """Return the identities of the jobs that each worker holds."""
+        found: dict[Worker, list[bytes]] = {}
+        for line in self.lines.values():
+            for ident, hold in line.held.items():
+                found.setdefault(hold.worker, []).append(ident)
+        return found
+
+    def job(self, name: bytes, ident: bytes) -> bytes:
+        """Return a held job in its stored form, or b"" if it is no longer in its queue."""
+        queue, hold = work_queue(self._table, name), self.lines[name].held[ident]
+        if queue is None:
+            return b""
+        area = queue.areas[PRIORITY]
+        job = area.messages[hold.position - area.first] if area.first <= hold.position < area.end else b""
+        return job if job[IDENT] == ident else b""
+
+    def install(self, holds: Iterable[tuple[Worker, Sequence[bytes]]]) -> None:
+        """Replace the record after a membership change. Holds of jobs that no longer exist are dropped."""
+        self.lines = {}
+        sought: dict[bytes, dict[bytes, Worker]] = {}
+        for worker, idents in holds:
+            sought.setdefault(worker.name, {}).update(dict.fromkeys(idents, worker))
+        for name, workers in sought.items():
+            if queue := work_queue(self._table, name):
+                line = self.lines[name] = Line(queue)
+                area = queue.areas[PRIORITY]
+                for position, job in enumerate(area.messages, area.first):
+                    if (holder := workers.pop(job[IDENT], None)) is not None:
+                        line.held[job[IDENT]] = Hold(holder, position)
+                    if not workers:
+                        break
+
+    def want(self, worker: Worker, most: int) -> None:
+        """Record that a worker waits for up to `most` jobs, or with 0 that it no longer waits."""
+        line = self.lines.get(worker.name) or self.lines.setdefault(worker.name, Line())
+        if most:
+            line.wants[worker] = most
+        else:
+            line.wants.pop(worker, None)
+            self._prune(worker.name)
+
+    def _prune(self, name: bytes) -> None:
+        if not self.lines[name].held and not self.lines[name].wants:
+            del self.lines[name]
+
+    def grant(self, queue: Queue) -> Iterator[tuple[Worker, list[bytes]]]:
+        """Give a queue's free jobs to its waiting workers, and yield each worker with its new jobs."""
+        line = self.lines.get(queue.name)
+        if line is None:
+            return
+        if line.queue is not queue:
+            line.queue, line.cursor = queue, 0
+        while line.wants:
+            worker, most = next(iter(line.wants.items()))
+            jobs = list(islice(self._take(line, queue, worker), min(most, MSG_HELD_MAX - len(line.held))))
+            if not jobs:
+                return
+            del line.wants[worker]
+            yield worker, jobs
+
+    def _take(self, line: Line, queue: Queue, worker: Worker) -> Iterator[bytes]:
+        area, held, size = queue.areas[PRIORITY], line.held, 0
+        for position in range(max(line.cursor, area.first), area.end):
+            job = area.messages[position - area.first]
+            ident = job[IDENT]
+            if ident in held:
+                line.cursor = position + 1
+                continue
+            if not content_of(job) or (size and size + len(job) > BATCH_BYTES_MAX):
+                return
+            size += len(job)
+            held[ident], line.cursor = Hold(worker, position), position + 1
+            yield job
+
+    def settle(self, settle: Settle) -> int:
+        """End a worker's holds, and return the number of the named jobs that it did not hold."""
+        _, worker, outcome, jobs = settle
+        line = self.lines.get(worker.name)
+        if line is None:
+            return len(jobs)
+        queue, dead = work_queue(self._table, worker.name), work_queue(self._table, worker.dead_letter)
+        ended = buried = 0
+        for ident, deliveries in jobs:
+            hold = line.held.get(ident)
+            if hold is None or hold.worker != worker:
+                continue
+            job = self.job(worker.name, ident)
+            del line.held[ident]
+            if queue is None or not job:
+                line.cursor = 0
+                continue
+            ended += 1
+            if outcome is WorkOutcome.DONE:
+                self._remove(line, queue, hold.position)
+            elif outcome is WorkOutcome.UNSEEN:
+                line.cursor = min(line.cursor, hold.position)
+            elif dead is not None and deliveries >= worker.max_deliveries and _may_move(job, queue, dead):
+                self._remove(line, queue, hold.position)
+                self._table.add(dead, dead.changed, PRIORITY, with_failures(job, 0), size_of(job))
+                buried += 1
+            elif outcome is WorkOutcome.REJECTED:
+                self._remove(line, queue, hold.position)
+                self._table.add(queue, queue.changed, PRIORITY, with_failures(job, deliveries), size_of(job))
+            else:
+                queue.replace(PRIORITY, hold.position, with_failures(job, deliveries))
+                line.cursor = min(line.cursor, hold.position)
+        if dead is not None and buried:
+            self._changed(dead)  # first, so that a power cut between the two writes loses no job
+        if queue is not None and ended and outcome is not WorkOutcome.UNSEEN:
+            self._changed(queue)
+        self._prune(worker.name)
+        return len(jobs) - ended
+
+    def _remove(self, line: Line, queue: Queue, position: int) -> None:
+        area = queue.areas[PRIORITY]
+        first = area.messages[0]
+        if position != area.first:
+            area.messages[0] = area.messages[position - area.first]
+            queue.replace(PRIORITY, position, first)
+            if (hold := line.held.get(first[IDENT])) is not None:
+                hold.position = position
+        self._table.take_first(queue, PRIORITY)
+
+
+def _may_move(job: bytes, queue: Queue, dead: Queue) -> bool:
+    """Return whether a job can go to a dead-letter queue. A merge must keep or undo both ends of the move."""
+    return dead.durable == queue.durable and has_room(dead, 1, size_of(job))

@@ -1,0 +1,59 @@
+"""Jobs are stored as ordinary messages (see `items`). A job keeps its identity for as long as it exists."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from aisexec.services.base.serials import Key
+from aisexec.services.data.msg.items import IDENT_SIZE, MSG_STORED, STORED_IDENT_AT, data_size
+from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.table import Table
+
+PRIORITY: Final = 2
+"""The only priority that a work queue accepts. It is the default of libais.msg."""
+
+IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
+"""The bytes of a stored job that identify it."""
+
+FAILURES_MAX: Final = 2**31
+"""The count of failed deliveries stops here, below every sender id."""
+
+_SENDER_ID = struct.Struct("<Q")
+_pack_head = MSG_STORED.struct.pack
+
+
+def work_queue(table: Table, name: bytes) -> Queue | None:
+    """Return the work queue of this name, if there is one.
+
+    A merge with an ordinary queue can leave it with a reader. The reader then has it until it closes it.
+    """
+    queue = table.names.get(name)
+    return queue if queue is not None and queue.is_work_queue and queue.opener is None else None
+
+
+def stored_jobs(first: Key, time: int, sizes: Sequence[int], batch: bytes) -> Iterator[bytes]:
+    """Yield the stored form of each job in a batch. Their serial numbers count up from that of `first`."""
+    at, nodeid = 4 * len(sizes), first.nodeid
+    for serial, size in enumerate(sizes, first.serial):
+        yield _pack_head(0, time, serial, nodeid, 0, 0, size, 0, PRIORITY, 0) + batch[at : at + size]
+        at += size
+
+
+def data_of(job: bytes) -> bytes:
+    return job[len(job) - data_size(job) :]
+
+
+def failures_of(job: bytes) -> int:
+    """Return the number of a job's failed deliveries. It is kept in place of the sender id of a request.
+
+    A merge compares only identities, so replicas may disagree on it. It must not decide how an operation is
+    applied.
+    """
+    number: int = _SENDER_ID.unpack_from(job)[0]
+    return number if number <= FAILURES_MAX else 0
+
+
+def with_failures(job: bytes, failures: int) -> bytes:
+    return _SENDER_ID.pack(min(failures, FAILURES_MAX)) + job[_SENDER_ID.size :]

@@ -1,0 +1,171 @@
+"""The messages that nodes multicast about work queues, and their encoding.
+
+Each message names the ring for which it was made, and has no effect in another ring.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from typing import Annotated, Final, NamedTuple
+
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.serials import SERIAL_MAX, Key
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.data.msg.messages import SERVICE
+from aisexec_ipc.layout import I64, U16, U32, U64, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.msg_work import PREFETCH_MAX, WorkOutcome, batch_sizes
+from aisexec_ipc.layouts.sa import NAME_MAX
+
+
+class Function(IntEnum):
+    """The function number in a message's header. The numbers continue those of the module `codec`."""
+
+    HELLO = 18
+    DECLARE = 19
+    PUT = 20
+    WANT = 21
+    SETTLE = 22
+
+
+class Worker(NamedTuple):
+    """A client that takes jobs from the queue `name`. `max_deliveries` is 0 if there is no limit."""
+
+    key: Key
+    name: bytes
+    max_deliveries: int
+    dead_letter: bytes
+
+
+class Version(NamedTuple):
+    """Orders the nodes' records of holds: the ring in which one was last in use, and its changes there."""
+
+    ring_seq: int
+    changes: int
+
+
+class Hello(NamedTuple):
+    """A part of the sender's record of holds: the jobs of one worker. The last part has no worker."""
+
+    version: Version
+    worker: Worker | None
+    idents: Sequence[bytes]
+
+
+class Declare(NamedTuple):
+    """Creates the work queue `name`, and `dead_letter` with the next serial number, unless they exist."""
+
+    serial: int
+    time: int
+    name: bytes
+    dead_letter: bytes
+    capacity: int
+    durable: bool
+
+
+class Put(NamedTuple):
+    """Appends all jobs of a batch or none. They use consecutive serial numbers from `serial`."""
+
+    serial: int
+    time: int
+    name: bytes
+    sizes: Sequence[int]
+    batch: bytes
+
+
+class Want(NamedTuple):
+    """Asks for one grant of up to `most` jobs. With 0, it withdraws the worker's request."""
+
+    worker: Worker
+    most: int
+
+
+class Settle(NamedTuple):
+    """Ends a worker's holds. `jobs` has each job's identity, and its deliveries including this one."""
+
+    number: int
+    """Identifies the operation to its sender, which is not the worker's node if that node has left."""
+    worker: Worker
+    outcome: WorkOutcome
+    jobs: Sequence[tuple[bytes, int]]
+
+
+WorkMessage = Hello | Declare | Put | Want | Settle
+
+
+class WorkHead(NamedTuple):
+    """The layout that all messages share. Two names and a body follow. `pack` shows the use of each field."""
+
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    ring_seq: U64
+    serial: U64
+    time: I64
+    number: U64
+    detail: U64
+    nodeid: U32
+    max_deliveries: U32
+    name_size: U16
+    other_size: U16
+
+
+WORK_HEAD = Layout(WorkHead, align=0)
+_IDENT: Final = struct.Struct("12s")
+_SETTLED: Final = struct.Struct("<12sI")
+
+
+def pack(ring_seq: int, message: WorkMessage) -> bytes:
+    """Encode a message for the ring `ring_seq`."""
+    name = other = body = b""
+    serial = time = number = detail = nodeid = most = 0
+    worker: Worker | None = None
+    match message:
+        case Put(serial, time, name, sizes, body):
+            function, number = Function.PUT, len(sizes)
+        case Want(worker, number):
+            function = Function.WANT
+        case Settle(number, worker, detail, jobs):
+            function, body = Function.SETTLE, b"".join([_SETTLED.pack(*job) for job in jobs])
+        case Declare(serial, time, name, other, number, detail):
+            function = Function.DECLARE
+        case Hello(version, worker, idents):
+            function, (number, detail), body = Function.HELLO, version, b"".join(idents)
+    if worker is not None:
+        (nodeid, serial), name, most, other = worker
+    ident, size = exec_id(SERVICE, function), WORK_HEAD.size + len(name) + len(other) + len(body)
+    fields = ring_seq, serial, time, number, detail, nodeid, most, len(name), len(other)
+    return b"".join((WORK_HEAD.struct.pack(ident, size, *fields), name, other, body))
+
+
+def unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
+    """Return a message and the sequence number of its ring. Raises AnomalyError if it is malformed."""
+    try:
+        return _unpack(function, packed)
+    except (ValueError, struct.error) as error:
+        raise AnomalyError(f"malformed {function.name} for a work queue: {error}") from None
+
+
+def _unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
+    _, _, ring_seq, serial, time, number, detail, nodeid, most, name_size, other_size = (
+        WORK_HEAD.struct.unpack_from(packed)
+    )
+    if max(name_size, other_size) > NAME_MAX or serial > SERIAL_MAX:
+        raise BadMessageError("a name is too long, or the serial number is too large")
+    at = WORK_HEAD.size + name_size
+    name, other = payload(packed, WORK_HEAD.size, name_size), payload(packed, at, other_size)
+    body = packed[at + other_size :]
+    if function is Function.PUT:
+        return ring_seq, Put(serial, time, name, batch_sizes(body, number), body)
+    if function is Function.DECLARE:
+        return ring_seq, Declare(serial, time, name, other, number, bool(detail))
+    worker = Worker(Key(nodeid, serial), name, most, other)
+    if function is Function.WANT:
+        return ring_seq, Want(worker, min(number, PREFETCH_MAX))
+    if function is Function.SETTLE:
+        return ring_seq, Settle(number, worker, WorkOutcome(detail), list(_SETTLED.iter_unpack(body)))
+    return ring_seq, Hello(Version(number, detail), worker if nodeid else None, list(_idents(body)))
+
+
+def _idents(body: bytes) -> Iterator[bytes]:
+    return (ident for (ident,) in _IDENT.iter_unpack(body))

@@ -1,0 +1,238 @@
+"""The replicated state machine of work queues.
+
+In each ring the members first agree on the holds. A member says hello once it has quorum and no member lacks
+message contents, and the newest record among the hellos replaces all others. Until every member has said
+hello, no node sends another message.
+
+Holds change only in the regular configuration. The records of two nodes that part are therefore prefixes of
+one history, and the longer one has every grant that any worker has received.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Context
+from aisexec.services.data.msg.messages import SERVICE
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.transfer import Transfer
+from aisexec.services.data.msg.work import messages as m
+from aisexec.services.data.msg.work.holds import Holds, has_room
+from aisexec.services.data.msg.work.jobs import PRIORITY, stored_jobs, work_queue
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgCreationFlag
+from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
+from aisexec_ipc.layouts.sa import TIME_END
+
+
+class LocalWorkers(Protocol):
+    """What the state machine reports to the workers on this node."""
+
+    def on_agreed(self) -> None:
+        """Handle the members' agreement on the holds in a new ring."""
+
+    def on_granted(self, worker: m.Worker, jobs: Sequence[bytes]) -> None:
+        """Handle a grant to a local worker."""
+
+    def on_withdrawn(self, worker: m.Worker) -> None:
+        """Handle the end of a local worker's wait for jobs."""
+
+    def on_settled(self, number: int, missed: int | None) -> None:
+        """Handle a local Settle. `missed` counts the jobs that were not held; None if it was not applied."""
+
+
+class Replica:
+    """Applies the messages about work queues on one node."""
+
+    workers: LocalWorkers
+    on_result: Callable[[int, CsError], None]
+    """Called with the serial number and the result of a local Declare or Put, once that is committed."""
+
+    def __init__(
+        self,
+        context: Context,
+        table: Table,
+        outbox: Outbox,
+        transfer: Transfer,
+        persistence: Persistence | None,
+    ) -> None:
+        self._context = context
+        self._table = table
+        self._outbox = outbox
+        self._transfer = transfer
+        self._persistence = persistence
+        self.holds = Holds(table, self._changed)
+        self.ring_seq = 0
+        """The ring whose messages are applied; 0 from a regular configuration until it is synchronised."""
+        self.is_agreed = False
+        """True from the last member's hello until the next transitional configuration."""
+        self._version = m.Version(0, 0)
+        self._is_needed = self._has_said_hello = False
+        self._hellos: dict[int, list[m.Hello]] = {}
+
+    @property
+    def has_quorum(self) -> bool:
+        return self._context.quorate or not self._context.options.votequorum
+
+    @property
+    def is_available(self) -> bool:
+        """True if this node may send messages for its clients."""
+        return self.is_agreed and self.has_quorum and not self._outbox.closed
+
+    def is_blocked(self, name: bytes) -> bool:
+        """Return whether the queue of this name is durable and may not change now."""
+        return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
+
+    def submit(self, message: m.WorkMessage, *, safe: bool = False) -> None:
+        self._outbox.submit([m.pack(self.ring_seq, message)], safe=safe)
+
+    # Agreement on the holds.
+
+    def on_configuration(self, *, transitional: bool) -> None:
+        self.is_agreed = False
+        if not transitional:
+            self.ring_seq = 0
+
+    def on_activated(self, ring_seq: int) -> None:
+        """Begin a new ring, whose table has just been installed."""
+        self.ring_seq, self._hellos, self._has_said_hello = ring_seq, {}, False
+        self._is_needed = any(queue.is_work_queue for queue in self._table)
+
+    def say_hello(self, *, is_needed: bool = False) -> None:
+        """Send this node's record of holds, if work queues are in use and the ring is ready for them."""
+        self._is_needed |= is_needed
+        is_ready = self._table.synchronised and self.has_quorum and not self._transfer.lacking
+        if self._is_needed and is_ready and not self._has_said_hello:
+            self._has_said_hello = True
+            for worker, idents in self.holds.by_worker().items():
+                for at in range(0, len(idents), PREFETCH_MAX):
+                    self.submit(m.Hello(self._version, worker, idents[at : at + PREFETCH_MAX]))
+            self.submit(m.Hello(self._version, None, ()))
+
+    def _on_hello(self, nodeid: int, hello: m.Hello) -> None:
+        self._hellos.setdefault(nodeid, []).append(hello)
+        self.say_hello(is_needed=True)
+        complete = {node: parts for node, parts in self._hellos.items() if parts[-1].worker is None}
+        if self._context.members_with(SERVICE) <= complete.keys():
+            newest = max(complete, key=lambda node: (complete[node][-1].version, node))
+            self.holds.install((part.worker, part.idents) for part in complete[newest] if part.worker)
+            self.is_agreed, self._version, self._hellos = True, m.Version(self.ring_seq, 0), {}
+            self.workers.on_agreed()
+
+    # Delivered messages.
+
+    def apply(self, nodeid: int, ring_seq: int, message: m.WorkMessage) -> None:
+        """Apply a message from `nodeid` that was made for the ring `ring_seq`."""
+        is_current = ring_seq == self.ring_seq != 0
+        if isinstance(message, m.Put | m.Declare):
+            # These also count in the transitional configuration, because another node may have applied them
+            # in the regular one, and a merge would take a job that is missing here for acknowledged.
+            self._add(nodeid, message, is_current=is_current)
+        elif not is_current or not self._table.synchronised:
+            return
+        elif isinstance(message, m.Hello):
+            if not self.is_agreed:
+                self._on_hello(nodeid, message)
+        elif not self.is_agreed:
+            return
+        elif isinstance(message, m.Want):
+            self.holds.want(*message)
+            if not message.most and nodeid == self._context.nodeid:
+                self.workers.on_withdrawn(message.worker)
+            self.dispatch(message.worker.name)
+        else:
+            self._settle(nodeid, message)
+
+    def _settle(self, nodeid: int, settle: m.Settle) -> None:
+        worker, missed = settle.worker, None
+        if not self.is_blocked(worker.name):
+            missed = self.holds.settle(settle)
+            self._count_change()
+        if nodeid == self._context.nodeid:
+            self.workers.on_settled(settle.number, missed)
+        self.dispatch(worker.name)
+        self.dispatch(worker.dead_letter)
+
+    def dispatch(self, name: bytes) -> None:
+        """Grant the free jobs of a queue to its waiting workers."""
+        queue = work_queue(self._table, name)
+        if queue is not None and self.is_agreed and not self.is_blocked(name):
+            for worker, jobs in self.holds.grant(queue):
+                self._count_change()
+                if worker.key.nodeid == self._context.nodeid:
+                    self.workers.on_granted(worker, jobs)
+
+    def dispatch_all(self) -> None:
+        for name in list(self.holds.lines):
+            self.dispatch(name)
+
+    def _count_change(self) -> None:
+        self._version = m.Version(self._version.ring_seq, self._version.changes + 1)
+
+    def _add(self, nodeid: int, message: m.Put | m.Declare, *, is_current: bool) -> None:
+        key = Key(nodeid, message.serial)
+        error = CsError.TRY_AGAIN
+        if is_current:
+            error = self._put(key, message) if isinstance(message, m.Put) else self._declare(key, message)
+            self.dispatch(message.name)
+        if nodeid != self._context.nodeid:
+            return
+        queue = self._table.names.get(message.name)
+        if error is CsError.OK and self._persistence is not None and queue is not None and queue.durable:
+            # A change that a merge has discarded can be repeated: at worst a job is queued twice.
+            self._persistence.wait(
+                key.serial, lambda lost: self.on_result(key.serial, CsError.TRY_AGAIN if lost else CsError.OK)
+            )
+        else:
+            self.on_result(key.serial, error)
+
+    def _put(self, first: Key, put: m.Put) -> CsError:
+        table, sizes = self._table, put.sizes
+        last = Key(first.nodeid, first.serial + len(sizes) - 1)
+        table.record(*first)
+        table.record(*last)
+        queue = work_queue(table, put.name)
+        if queue is None:
+            error = CsError.NOT_EXIST
+        elif self.is_blocked(put.name):
+            error = CsError.TRY_AGAIN
+        elif table.synchronised and not has_room(queue, len(sizes), sum(sizes)):
+            error = CsError.QUEUE_FULL
+        else:
+            for job, size in zip(stored_jobs(first, put.time, sizes, put.batch), sizes, strict=True):
+                table.add(queue, last, PRIORITY, job, size)
+            self._changed(queue)
+            return CsError.OK
+        for serial in range(first.serial, last.serial + 1):
+            table.refuse(Key(first.nodeid, serial))
+        return error
+
+    def _declare(self, key: Key, declare: m.Declare) -> CsError:
+        table, persistence = self._table, self._persistence
+        names = [name for name in (declare.name, declare.dead_letter) if name]
+        table.record(*key)
+        table.record(key.nodeid, key.serial + 1)
+        if any(name in table.names and work_queue(table, name) is None for name in names):
+            return CsError.EXIST
+        durable = declare.durable or any(name in table.names and table.names[name].durable for name in names)
+        if durable and (persistence is None or not persistence.is_writable):
+            return CsError.TRY_AGAIN
+        sizes = tuple(declare.capacity * (priority == PRIORITY) for priority in range(PRIORITIES))
+        attributes = MsgAttributes(sizes, TIME_END, int(MsgCreationFlag.PERSISTENT) | WORK_QUEUE)
+        for serial, name in enumerate(names, key.serial):
+            queue = table.declare(name, Key(key.nodeid, serial), attributes, declare.time)
+            if queue is None:
+                return CsError.NO_RESOURCES
+            if durable and not queue.durable:
+                queue.durable = table.has_durable = True
+                self._changed(queue)
+        return CsError.OK
+
+    def _changed(self, queue: Queue) -> None:
+        if queue.durable and self._persistence is not None:
+            self._persistence.changed(queue)

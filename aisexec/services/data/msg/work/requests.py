@@ -1,0 +1,185 @@
+"""Requests of local clients about work queues. A request that cannot be sent now fails with TRY_AGAIN."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from aisexec.services.base.calls import request_table, requested_name, with_client_state
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import Client, Context, Request
+from aisexec.services.data.msg.limits import MSG_CALLS_MAX
+from aisexec.services.data.msg.requests import Requests
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work.holds import has_room
+from aisexec.services.data.msg.work.jobs import PRIORITY, work_queue
+from aisexec.services.data.msg.work.messages import Declare, Put, Worker
+from aisexec.services.data.msg.work.replica import Replica
+from aisexec.services.data.msg.work.workers import Session, Workers, notify
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.msg_work import (
+    CALLS,
+    PREFETCH_MAX,
+    WORK_CALL_REQUEST,
+    WORK_OPEN_REQUEST,
+    WorkNotice,
+    WorkOpenRequest,
+    WorkOutcome,
+    WorkRequest,
+    batch_sizes,
+    unpack_tags,
+)
+
+
+class WorkRequests:
+    """Validates the requests of local clients, and reports the results of their Declare and Put messages."""
+
+    def __init__(
+        self, context: Context, table: Table, outbox: Outbox, calls: Requests, replica: Replica
+    ) -> None:
+        self._context = context
+        self._table = table
+        self._outbox = outbox
+        self._calls = calls
+        self._replica = replica
+        self.workers = replica.workers = Workers(context, replica)
+        replica.on_result = self._on_result
+        self._pending: dict[int, tuple[int, int]] = {}
+        """The client and call number of each Declare and Put in flight, by serial number."""
+        self._unconfirmed: list[int] = []
+        """The operations that succeeded as the ring broke. They are answered in the next ring with quorum."""
+        self._had_quorum = False
+
+    def handlers(self) -> Mapping[int, Request]:
+        def handle(method: Callable[[int, bytes], None]) -> Callable[[Client, bytes], None]:
+            return with_client_state(self._context, int, method)
+
+        calls = {number: handle(partial(self._on_call, number)) for number in WorkRequest}
+        return request_table({**calls, WorkRequest.OPEN: handle(self._on_open)}, CALLS)
+
+    def _on_open(self, client: int, message: bytes) -> None:
+        request = WORK_OPEN_REQUEST.unpack(message)
+        name, dead_letter = requested_name(request.name), requested_name(request.dead_letter)
+        persistence, limits = self._calls.persistence, self._calls.limits
+        largest = min(limits.area_bytes, limits.queue_bytes)
+        error = CsError.OK
+        if not _is_valid(request, name, dead_letter) or client in self.workers.sessions:
+            error = CsError.INVALID_PARAM
+        elif request.capacity > largest:
+            error = CsError.TOO_BIG
+        elif request.durable and persistence is None:
+            error = CsError.NOT_SUPPORTED
+        self._context.respond(client, pack_response(WorkRequest.OPEN, error))
+        if error is not CsError.OK:
+            return
+        self._report_quorum(client)
+        names = [one for one in (name, dead_letter) if one]
+        is_configured = persistence is not None and any(map(persistence.is_durable, names))
+        durable = bool(request.durable) or is_configured
+        error = self._check_declare(names, durable=durable)
+        if error is not CsError.OK:
+            notify(self._context, client, WorkNotice.RESULT, call=request.call, error=error)
+            return
+        serial = self._begin(client, request.call, serials=2)
+        worker = Worker(Key(self._context.nodeid, serial), name, request.max_deliveries, dead_letter)
+        self.workers.add(Session(client, worker, request.prefetch, request.ack_timeout / 1e9))
+        capacity = request.capacity or largest
+        self._replica.submit(Declare(serial, self._context.wall_time, name, dead_letter, capacity, durable))
+
+    def _check_declare(self, names: list[bytes], *, durable: bool) -> CsError:
+        new = sum(name not in self._table.names for name in names)
+        if new and len(self._table.queues) + new > self._calls.limits.queues:
+            return CsError.NO_RESOURCES
+        self._replica.say_hello(is_needed=True)
+        return self._check_available(durable=durable)
+
+    def _check_available(self, *, durable: bool) -> CsError:
+        persistence = self._calls.persistence
+        if durable and persistence is not None and not persistence.may_change():
+            return CsError.TRY_AGAIN
+        return CsError.OK if self._replica.is_available and not self._outbox.full else CsError.TRY_AGAIN
+
+    def _begin(self, client: int, call: int, *, serials: int) -> int:
+        """Reserve consecutive serial numbers for a call's operation, and return the first."""
+        serial = self._outbox.next_serial()
+        self._outbox.skip_serials(serial + serials - 1)
+        self._pending[serial] = client, call
+        return serial
+
+    def _on_call(self, request: WorkRequest, client: int, message: bytes) -> None:
+        _, _, call, number = WORK_CALL_REQUEST.struct.unpack_from(message)
+        session, body = self.workers.sessions.get(client), message[WORK_CALL_REQUEST.size :]
+        error = CsError.OK
+        if session is None:
+            error = CsError.BAD_HANDLE
+        elif request is WorkRequest.PUT:
+            error = self._put(session, call, batch_sizes(body, number), body)
+        elif request is WorkRequest.WANT:
+            self.workers.want(session)
+        elif request is WorkRequest.SETTLE:
+            if number > max(WorkOutcome):
+                raise BadMessageError(f"unknown outcome {number} of a job")
+            self.workers.settle(session, call, WorkOutcome(number), unpack_tags(body))
+        elif len(session.cancels) >= MSG_CALLS_MAX:
+            error = CsError.NO_RESOURCES
+        else:
+            self.workers.cancel(session, call)
+        if error is not CsError.OK:
+            notify(self._context, client, WorkNotice.RESULT, call=call, error=error)
+
+    def _put(self, session: Session, call: int, sizes: tuple[int, ...], batch: bytes) -> CsError:
+        name, limits, size = session.worker.name, self._calls.limits, sum(sizes)
+        queue = work_queue(self._table, name)
+        if max(sizes) > limits.message_bytes:
+            return CsError.TOO_BIG
+        if (error := self._check_available(durable=queue is not None and queue.durable)) is not CsError.OK:
+            return error
+        if queue is None:
+            return CsError.NOT_EXIST
+        if max(sizes) > queue.areas[PRIORITY].size:
+            return CsError.TOO_BIG
+        if not has_room(queue, len(sizes), size):
+            self._calls.full += 1
+            return CsError.QUEUE_FULL
+        if self._table.bytes + size > limits.bytes:
+            return CsError.NO_RESOURCES
+        self._calls.sent += len(sizes)
+        serial = self._begin(session.client, call, serials=len(sizes))
+        # Without a disk to wait for, only safe delivery lets an acknowledged job outlast this node.
+        self._replica.submit(Put(serial, self._context.wall_time, name, sizes, batch), safe=not queue.durable)
+        return CsError.OK
+
+    def _on_result(self, serial: int, error: CsError) -> None:
+        if error is CsError.OK and not self._replica.is_agreed:
+            self._unconfirmed.append(serial)
+            return
+        client, call = self._pending.pop(serial, (0, 0))
+        session = self.workers.sessions.get(client)
+        if session is not None:
+            if error is not CsError.OK and session.worker.key.serial == serial:
+                self.workers.remove(client)  # the client may repeat its OPEN
+            notify(self._context, client, WorkNotice.RESULT, call=call, error=error)
+
+    def confirm(self) -> None:
+        """Answer the calls that succeeded as the ring broke, if the members of a new ring have agreed."""
+        while self._unconfirmed and self._replica.is_agreed:
+            self._on_result(self._unconfirmed.pop(0), CsError.OK)
+
+    def resume(self) -> None:
+        """Continue after a change of quorum, or of the members that lack message contents."""
+        if self._had_quorum != self._replica.has_quorum:
+            self._had_quorum = self._replica.has_quorum
+            for client in self.workers.sessions:
+                self._report_quorum(client)
+        self._replica.say_hello()
+        self.workers.resume()
+
+    def _report_quorum(self, client: int) -> None:
+        notify(self._context, client, WorkNotice.QUORUM, number=self._replica.has_quorum)
+
+
+def _is_valid(request: WorkOpenRequest, name: bytes, dead_letter: bytes) -> bool:
+    has_names = name not in (b"", dead_letter) and bool(dead_letter) == bool(request.max_deliveries)
+    return has_names and 0 < request.prefetch <= PREFETCH_MAX and request.ack_timeout > 0

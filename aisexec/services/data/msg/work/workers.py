@@ -1,0 +1,259 @@
+"""The workers on this node: their requests for jobs, the jobs that they hold, and the timeouts of those."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import count, takewhile
+from typing import Final, NamedTuple
+
+from aisexec.services.base.deadlines import Deadlines
+from aisexec.services.base.service import Context
+from aisexec.services.data.msg.messages import SERVICE
+from aisexec.services.data.msg.work.jobs import IDENT, data_of, failures_of
+from aisexec.services.data.msg.work.messages import Settle, Want, Worker
+from aisexec.services.data.msg.work.replica import Replica
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg_work import JOB, WORK_NOTICE, WorkNotice, WorkOutcome, pack_tags
+
+LONGEST_WAIT: Final = 3600.0
+"""The longest timer interval in seconds. A longer timeout uses several timers in a row."""
+
+
+class Delivery(NamedTuple):
+    """A job that a local worker holds."""
+
+    ident: bytes
+    deliveries: int
+    deadline: float
+
+
+@dataclass(slots=True)
+class Session:
+    """A client's connection to one work queue."""
+
+    client: int
+    worker: Worker
+    prefetch: int
+    ack_timeout: float
+    jobs: dict[int, Delivery] = field(default_factory=dict)
+    """The held jobs by tag, in the order of their deadlines."""
+    wants: bool = False
+    """True while the client waits for jobs."""
+    has_asked: bool = False
+    """True from sending a Want until its grant or its withdrawal is delivered."""
+    cancels: list[int] = field(default_factory=list)
+    """The CANCEL calls that wait for a withdrawal. No Want is sent meanwhile."""
+    has_timer: bool = False
+
+
+@dataclass(slots=True)
+class Unsettled:
+    """A Settle that has not been applied yet, and the call that waits for it."""
+
+    settle: Settle
+    client: int
+    call: int
+    missed: int
+    """The number of tags in the call that named no held job."""
+    in_flight: bool = False
+
+
+def notify(
+    context: Context,
+    client: int,
+    notice: WorkNotice,
+    *,
+    call: int = 0,
+    error: CsError = CsError.OK,
+    number: int = 0,
+    body: bytes = b"",
+) -> None:
+    """Send a notice to a client."""
+    head = WORK_NOTICE.struct.pack(notice, WORK_NOTICE.size + len(body), error, call, number)
+    context.event(client, head + body)
+
+
+class Workers:
+    """The sessions of local clients. Their wishes outlast membership changes, and are sent again."""
+
+    def __init__(self, context: Context, replica: Replica) -> None:
+        self._context = context
+        self._replica = replica
+        self.sessions: dict[int, Session] = {}
+        """The sessions by client id."""
+        self._by_worker: dict[Worker, Session] = {}
+        self._unsettled: dict[int, Unsettled] = {}
+        self._numbers = count(1)
+        """Generates tags and the numbers of Settle messages."""
+        self._timeouts = Deadlines[int](context, self._on_timer)
+        self.delivered = 0
+        """Counts the jobs that local workers have been given."""
+
+    # Requests of clients.
+
+    def add(self, session: Session) -> None:
+        self.sessions[session.client] = self._by_worker[session.worker] = session
+
+    def remove(self, client: int) -> None:
+        """End a departed client's wait, and return its jobs to their queue."""
+        session = self.sessions.pop(client, None)
+        if session is None:
+            return
+        del self._by_worker[session.worker]
+        self._timeouts.cancel(client)
+        if session.has_asked and not session.cancels:
+            self._replica.submit(Want(session.worker, 0))
+        self._settle(session.worker, WorkOutcome.ABANDONED, [job[:2] for job in session.jobs.values()])
+
+    def want(self, session: Session) -> None:
+        session.wants = True
+        self._ask(session)
+
+    def _ask(self, session: Session) -> None:
+        room = session.prefetch - len(session.jobs)
+        if session.wants and room > 0 and not session.has_asked and self._replica.is_available:
+            session.has_asked = True
+            self._replica.submit(Want(session.worker, room))
+
+    def cancel(self, session: Session, call: int) -> None:
+        """End a client's wait. The call is answered after any jobs that were granted meanwhile."""
+        session.wants = False
+        if not session.has_asked:
+            notify(self._context, session.client, WorkNotice.RESULT, call=call)
+            return
+        if not session.cancels:
+            self._replica.submit(Want(session.worker, 0))
+        session.cancels.append(call)
+
+    def settle(self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int]) -> None:
+        """End the deliveries with these tags, and answer the call when that has been applied."""
+        jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
+        if jobs:
+            self._settle(session.worker, outcome, jobs, session.client, call, len(tags) - len(jobs))
+            self._ask(session)
+        else:
+            notify(self._context, session.client, WorkNotice.RESULT, call=call, number=len(tags))
+
+    def _settle(
+        self,
+        worker: Worker,
+        outcome: WorkOutcome,
+        jobs: Sequence[tuple[bytes, int]],
+        client: int = 0,
+        call: int = 0,
+        missed: int = 0,
+    ) -> None:
+        if jobs:
+            settle = Settle(next(self._numbers), worker, outcome, jobs)
+            unsettled = self._unsettled[settle.number] = Unsettled(settle, client, call, missed)
+            self._send(unsettled)
+
+    def _send(self, unsettled: Unsettled) -> None:
+        replica, settle = self._replica, unsettled.settle
+        if not unsettled.in_flight and replica.is_available and not replica.is_blocked(settle.worker.name):
+            unsettled.in_flight = True
+            replica.submit(settle)
+
+    def resume(self) -> None:
+        """Send what had to wait for agreement, quorum or durable state."""
+        for unsettled in self._unsettled.values():
+            self._send(unsettled)
+        for session in self.sessions.values():
+            self._ask(session)
+
+    # Timeouts.
+
+    def _start_timer(self, session: Session) -> None:
+        if session.jobs and not session.has_timer:
+            session.has_timer = True
+            left = next(iter(session.jobs.values())).deadline - self._context.now
+            self._timeouts.set(min(left, LONGEST_WAIT), session.client)
+
+    def _on_timer(self, client: int) -> None:
+        session, now = self.sessions[client], self._context.now
+        session.has_timer = False
+        # The margin keeps rounding from starting a timer that is due at once, again and again.
+        due = list(takewhile(lambda tag: session.jobs[tag].deadline <= now + 1e-6, session.jobs))
+        self._settle(session.worker, WorkOutcome.ABANDONED, [session.jobs[tag][:2] for tag in due])
+        self._take_away(session, due)
+        self._start_timer(session)
+        self._ask(session)
+
+    def _take_away(self, session: Session, tags: Sequence[int]) -> None:
+        for tag in tags:
+            del session.jobs[tag]
+        if tags:
+            notify(self._context, session.client, WorkNotice.LOST, body=pack_tags(tags))
+
+    # Reports of the replica.
+
+    def on_granted(self, worker: Worker, jobs: Sequence[bytes]) -> None:
+        session = self._by_worker.get(worker)
+        if session is None:
+            self._settle(worker, WorkOutcome.UNSEEN, [(job[IDENT], 0) for job in jobs])
+            return
+        session.wants, session.has_asked = False, bool(session.cancels)
+        self.delivered += len(jobs)
+        deadline, parts = self._context.now + session.ack_timeout, list[bytes]()
+        for job in jobs:
+            tag, ident, deliveries, data = next(self._numbers), job[IDENT], failures_of(job) + 1, data_of(job)
+            session.jobs[tag] = Delivery(ident, deliveries, deadline)
+            parts += JOB.pack(tag, ident, deliveries, len(data)), data
+        notify(self._context, session.client, WorkNotice.JOBS, number=len(jobs), body=b"".join(parts))
+        self._start_timer(session)
+
+    def on_withdrawn(self, worker: Worker) -> None:
+        if (session := self._by_worker.get(worker)) is not None:
+            self._end_want(session)
+            self._ask(session)
+
+    def _end_want(self, session: Session) -> None:
+        for call in session.cancels:
+            notify(self._context, session.client, WorkNotice.RESULT, call=call)
+        session.has_asked, session.cancels = False, []
+
+    def on_settled(self, number: int, missed: int | None) -> None:
+        unsettled = self._unsettled.get(number)
+        if unsettled is None:
+            return
+        unsettled.in_flight = False
+        if missed is not None:
+            del self._unsettled[number]
+            if unsettled.client in self.sessions:
+                missed += unsettled.missed
+                notify(self._context, unsettled.client, WorkNotice.RESULT, call=unsettled.call, number=missed)
+
+    def on_ring_ended(self) -> None:
+        """Forget the messages in flight, which have no effect in the next ring."""
+        for session in self.sessions.values():
+            self._end_want(session)
+        here = self._context.nodeid  # the node of another worker may come back, and still hold its jobs
+        self._unsettled = {
+            number: one for number, one in self._unsettled.items() if one.settle.worker.key.nodeid == here
+        }
+        for unsettled in self._unsettled.values():
+            unsettled.in_flight = False
+
+    def on_agreed(self) -> None:
+        """Take away the jobs that local workers have lost, and return those that no worker has any more.
+
+        The node with the lowest id does the latter for the nodes that have left.
+        """
+        here, present = self._context.nodeid, self._context.members_with(SERVICE)
+        holds = self._replica.holds.by_worker()
+        known = {(one.settle.worker, job[0]) for one in self._unsettled.values() for job in one.settle.jobs}
+        for session in self.sessions.values():
+            held = set(holds.get(session.worker, ()))
+            self._take_away(session, [tag for tag, job in session.jobs.items() if job.ident not in held])
+            known.update((session.worker, job.ident) for job in session.jobs.values())
+        for worker, idents in holds.items():
+            nodeid = worker.key.nodeid
+            if nodeid == here or (nodeid not in present and here == min(present)):
+                self._abandon(worker, (ident for ident in idents if (worker, ident) not in known))
+        self.resume()
+
+    def _abandon(self, worker: Worker, idents: Iterable[bytes]) -> None:
+        holds = self._replica.holds
+        jobs = [(ident, failures_of(holds.job(worker.name, ident)) + 1) for ident in idents]
+        self._settle(worker, WorkOutcome.ABANDONED, jobs)

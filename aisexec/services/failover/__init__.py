@@ -1,0 +1,1 @@
+"""The services that run the operator's applications and report on them."""

@@ -1,0 +1,156 @@
+"""Builds the notifications for alerts and hooks. An event reaches a command only as data.
+
+`aisctl alert test` uses this module too, so that it tests what the daemon does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState
+from aisexec.services.base.programs import Command, Ran, describe_failure
+from aisexec.services.failover.alerts.messages import Event
+from aisexec_guard.protocol import NOTIFIER, Notification
+
+PACEMAKER_VERSION: Final = "2.1.0"
+"""The release whose interface for alert agents is provided."""
+
+NOT_SHOWN: Final = "(not shown)"
+
+SECRET_MIN: Final = 4
+"""Shorter values are not removed from a command's output, where they would match by chance."""
+
+_OPERATIONS: Final = {
+    EventKind.SERVICE_MOVED: ("start", 0),
+    EventKind.SERVICE_STARTED: ("start", 0),
+    EventKind.SERVICE_RECOVERED: ("start", 0),
+    EventKind.SERVICE_STOPPED: ("stop", 0),
+    EventKind.SERVICE_DEGRADED: ("monitor", 190),
+    EventKind.SERVICE_FAILED: ("monitor", 1),
+    EventKind.SERVICE_UNKNOWN: ("monitor", 1),
+    EventKind.TEST: ("start", 0),
+}
+"""The operation and the OCF exit status by which a Pacemaker agent is told of each event of a service."""
+
+_KEEPALIVED_STATES: Final = {
+    LocalState.ACTIVE: "MASTER",
+    LocalState.STANDBY: "BACKUP",
+    LocalState.FAILED: "FAULT",
+    LocalState.STOPPED: "STOP",
+}
+
+
+class Destination(NamedTuple):
+    """A webhook, or a command with at most one of its recipients."""
+
+    alert: Alert
+    recipient: str
+
+
+class Origin(NamedTuple):
+    """The node that runs a notification."""
+
+    cluster: str
+    node: str
+    env: Mapping[str, str]
+    """The variables with which agents find Pacemaker's commands."""
+
+
+def destinations_of(alerts: Iterable[Alert]) -> dict[str, Destination]:
+    """Return the destinations by a name that may be logged, such as `mail` or `mail/2`."""
+    return {
+        alert.name + (f"/{number}" if number > 1 else ""): Destination(alert, recipient)
+        for alert in alerts
+        for number, recipient in enumerate(alert.recipients or ("",), start=1)
+    }
+
+
+def alert_command(destination: Destination, event: Event, origin: Origin, sequence: int) -> Command:
+    """Return the command that delivers an event. `sequence` counts the deliveries of this node."""
+    import json  # imported late, because most nodes have no alerts
+
+    alert = destination.alert
+    fields = {
+        "id": event.id,
+        "event": event.kind.value,
+        "time": event.time // 10**9,
+        "cluster": origin.cluster,
+        "service": event.service,
+        "node": event.node,
+        "sender": origin.node,
+        "text": event.text,
+    }
+    env = {**origin.env, **dict(alert.env)}
+    env |= {f"AISEXEC_{name.upper()}": str(value) for name, value in fields.items()}
+    crm = {"recipient": destination.recipient, "node_sequence": sequence, **_pacemaker_variables(event)}
+    env |= {f"CRM_alert_{name}": str(value) for name, value in crm.items()}
+    headers = {"Idempotency-Key": event.id, **dict(alert.headers)}
+    body = json.dumps(fields) + "\n"
+    return _command(
+        Notification(
+            list(alert.argv), env, alert.user, alert.timeout, body, alert.url, headers, event.time,
+            alert.timestamp_format,
+        )
+    )  # fmt: skip
+
+
+def _pacemaker_variables(event: Event) -> dict[str, object]:
+    seconds, nanoseconds = divmod(event.time, 10**9)
+    found: dict[str, object] = {
+        "version": PACEMAKER_VERSION,
+        "timestamp_epoch": seconds,
+        "timestamp_usec": f"{nanoseconds // 1000:06}",
+        "node": event.node,
+        "nodeid": event.nodeid,
+        "desc": event.text,
+    }
+    if event.kind in _OPERATIONS:
+        task, status = _OPERATIONS[event.kind]
+        operation = {"task": task, "interval": 0, "rc": status, "target_rc": 0, "status": 0, "exec_time": 0}
+        return found | {"kind": "resource", "rsc": event.service} | operation
+    if event.kind is EventKind.NODE_FENCED:
+        return found | {"kind": "fencing", "task": "st_notify_fence", "rc": 0}
+    if event.kind.topic == "node":
+        return found | {"kind": "node", "desc": "member" if event.kind is EventKind.NODE_RETURNED else "lost"}
+    # Pacemaker has no alert for quorum, and its agents print nothing useful for an unknown kind.
+    value = "lost" if event.kind is EventKind.QUORUM_LOST else "regained"
+    return found | {"kind": "attribute", "attribute_name": "quorum", "attribute_value": value}
+
+
+def hook_command(hook: Hook, service: str, state: LocalState, priority: int, origin: Origin) -> Command:
+    """Return the command that runs a hook. `on_change` gets the arguments of keepalived's `notify`."""
+    arguments = ["INSTANCE", service, _KEEPALIVED_STATES[state], str(priority)] if hook.state is None else []
+    env = {
+        "AISEXEC_CLUSTER": origin.cluster,
+        "AISEXEC_SERVICE": service,
+        "AISEXEC_NODE": origin.node,
+        "AISEXEC_STATE": state.value,
+    }
+    return _command(Notification([*hook.argv, *arguments], env, hook.user, hook.timeout))
+
+
+def _command(notification: Notification) -> Command:
+    import json
+
+    return Command((NOTIFIER,), {}, keeps=False, leased=False, input=json.dumps(notification._asdict()))
+
+
+def problem_of(result: Ran, destination: Destination | None = None) -> str:
+    """Return how a notification has failed, without the secrets of its destination, or "" on success."""
+    if not (result.status or result.timed_out):
+        return ""
+    output = result.output
+    if destination is not None and destination.alert.url and not result.timed_out and result.status == 1:
+        return printable(output.rpartition("\n")[2])  # the notifier's own words
+    if destination is not None:
+        alert = destination.alert
+        secrets = (destination.recipient, *alert.argv[1:], *(value for _, value in alert.env))
+        for secret in sorted(secrets, key=len, reverse=True):
+            output = output.replace(secret, NOT_SHOWN) if len(secret) >= SECRET_MIN else output
+    return printable(describe_failure(result._replace(output=output)))
+
+
+def printable(text: str) -> str:
+    """Return a text as one line without control characters, which could forge mail headers or log lines."""
+    return text if text.isprintable() else "".join(one if one.isprintable() else " " for one in text)

@@ -1,0 +1,79 @@
+"""The events that this node has to deliver: one queue for each destination, so that none delays another."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+
+from aisexec.services.base.programs import Ran
+from aisexec.services.base.service import Context
+from aisexec.services.failover.alerts.commands import Destination, Origin, alert_command, problem_of
+from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.alerts.limits import ALERTS_QUEUED_MAX
+from aisexec.services.failover.alerts.messages import Event, Finished, Pending
+from aisexec.services.failover.alerts.runner import Runner
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+
+
+class Deliveries:
+    """Delivers each destination's events in order, one at a time, and passes each outcome to `publish`."""
+
+    def __init__(
+        self,
+        context: Context,
+        history: AlertHistory,
+        origin: Callable[[], Origin],
+        publish: Callable[[Finished], None],
+    ) -> None:
+        self._context = context
+        self._history = history
+        self._origin = origin
+        self._publish = publish
+        self.runner = Runner(context, "alert")
+        self.destinations: Mapping[str, Destination] = {}
+        self._queues: dict[str, dict[str, Event]] = {}
+        """Each destination's events by id, oldest first. The one in flight stays until it has finished."""
+        self._sequence = 0
+
+    def configure(self, destinations: Mapping[str, Destination]) -> None:
+        """Switch to other destinations. Those that keep their names keep their queues."""
+        self.destinations = destinations
+        self._queues = {name: self._queues.get(name, {}) for name in destinations}
+
+    def claims(self) -> Iterator[Pending]:
+        """Yield what this node is going to deliver."""
+        for name, queue in self._queues.items():
+            yield from (Pending(event, (name,), is_claimed=True) for event in queue.values())
+
+    def add(self, event: Event, name: str) -> None:
+        """Queue an event for a destination, unless it is queued already."""
+        queue = self._queues[name]
+        queue[event.id] = event
+        if len(queue) > ALERTS_QUEUED_MAX:
+            self._finish(name, next(iter(queue.values())), f"{ALERTS_QUEUED_MAX} newer events are waiting")
+
+    def start_next(self) -> None:
+        """Start a delivery for each idle destination that has an event."""
+        for name, queue in self._queues.items():
+            while queue and name not in self.runner.running:
+                event = next(iter(queue.values()))
+                if self._history.is_delivered(event.id, name):  # by another partition
+                    del queue[event.id]
+                    continue
+                destination = self.destinations[name]
+                self._sequence += 1
+                command = alert_command(destination, event, self._origin(), self._sequence)
+                on_done = partial(self._on_done, name, destination, event)
+                self.runner.run(name, command, destination.alert.timeout, on_done)
+
+    def _on_done(self, name: str, destination: Destination, event: Event, result: Ran) -> None:
+        self._finish(name, event, problem_of(result, destination))
+
+    def _finish(self, name: str, event: Event, problem: str) -> None:
+        self._queues.get(name, {}).pop(event.id, None)
+        if problem:
+            advice = f"Check it with `aisctl alert test {name.partition('/')[0]}`"
+            self._context.log(LOG_ERR, f"Alert {name} failed: {problem}. {advice}. Not sent: {event.text}")
+        else:
+            self._context.log(LOG_NOTICE, f"Alert {name} sent: {event.text}")
+        self._publish(Finished(event.id, name, is_delivered=not problem))

@@ -1,0 +1,241 @@
+"""Finds events by comparing the health model's verdicts with what has been reported.
+
+States are compared, and not changes, so a node that becomes the sender reports what its predecessor missed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import EventKind, Instance
+from aisexec.services.base.service import Context
+from aisexec.services.failover.alerts.commands import printable
+from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.alerts.limits import (
+    EVENT_TEXT_MAX,
+    SERVICES_PER_STEP,
+    SETTLE_TIME,
+    TRANSITION_TIME,
+)
+from aisexec.services.failover.alerts.messages import Event, Reported
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health.nodes import node_health
+from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.ledger.engine import Ledger
+from aisexec_ipc.health import Health, ServiceHealth
+from aisexec_ipc.layouts.amf import Entity
+
+QUORUM: Final = "quorum"
+NODE, HEALTH, PLACE = "node ", "health ", "place "
+"""The prefixes of the other subjects, before a node's id or a service's name."""
+
+PRESENT, LOST, LEFT, FENCED = "present", "lost", "left", "fenced"
+"""The states of quorum and of nodes."""
+
+_PROBLEMS: Final = {
+    Health.FAILED: (EventKind.SERVICE_FAILED, "has failed"),
+    Health.UNKNOWN: (EventKind.SERVICE_UNKNOWN, "is in an unknown state"),
+    Health.DEGRADED: (EventKind.SERVICE_DEGRADED, "is degraded"),
+    Health.STOPPED: (EventKind.SERVICE_STOPPED, "is stopped"),
+}
+
+
+class Change(NamedTuple):
+    """A new entry for the history, and the event that goes with it unless it is silent."""
+
+    event: Event | None
+    reported: Reported
+
+
+class Observer:
+    """The sender's comparison. The caller applies each change before it asks for the next."""
+
+    def __init__(self, context: Context, amf: Amf, ledger: Ledger, history: AlertHistory) -> None:
+        self._context = context
+        self._amf = amf
+        self._ledger = ledger
+        self._history = history
+        self._next_service = 0
+        self._differs_since: dict[str, float] = {}
+        """When each subject began to differ from its reported state."""
+        self._settled_since: dict[str, float] = {}
+        """The same, but not counting the time in which the cluster was about to change the state again."""
+
+    def restart(self) -> None:
+        """Forget the comparison in progress."""
+        self._next_service = 0
+        self._differs_since.clear()
+        self._settled_since.clear()
+
+    @property
+    def is_scanning(self) -> bool:
+        """True if the last call of `changes` has left services for the next one."""
+        return self._next_service > 0
+
+    @property
+    def has_quorum(self) -> bool:
+        """True if this partition may act, and so speaks for the cluster."""
+        return self._ledger.term is not None or not self._ledger.has_provider
+
+    @property
+    def has_baseline(self) -> bool:
+        """True once the history knows of every service, so that each further change is an event."""
+        reported, instances = self._history.reported, self._amf.table.cluster.instances
+        return all(PLACE + one.label in reported or HEALTH + one.label in reported for one in instances)
+
+    def subjects(self) -> set[str]:
+        """Return everything that the configuration has to report about."""
+        table = self._amf.table
+        nodes = {f"{NODE}{nodeid}" for nodeid in (*self._context.options.addresses, *table.nodes)}
+        services = {kind + one.label for one in table.cluster.instances for kind in (HEALTH, PLACE)}
+        return {QUORUM, *nodes, *services}
+
+    def changes(self) -> Iterator[Change]:
+        """Yield the changes of quorum, of the nodes and of the next services."""
+        view, first = self._amf.health.view(), self._next_service
+        self._next_service = 0
+        if not view.is_synchronised:
+            return
+        yield from self._of_quorum(view)
+        if not self.has_quorum:
+            for since in (self._differs_since, self._settled_since):
+                for subject in since.keys() - {QUORUM}:
+                    del since[subject]
+            return
+        for nodeid in sorted({*self._context.options.addresses, *view.table.nodes}) if not first else ():
+            yield from self._of_node(view, nodeid)
+        instances, end = view.table.cluster.instances, first + SERVICES_PER_STEP
+        for instance in instances[first:end]:
+            health = service_health(view, instance)
+            yield from self._of_place(view, instance, health)
+            yield from self._of_health(view, health)
+        self._next_service = end if end < len(instances) else 0
+
+    # Comparing.
+
+    def _state(self, subject: str) -> str | None:
+        return self._history.reported[subject].state if subject in self._history.reported else None
+
+    def _is_due(self, subject: str, state: str, *, in_transition: bool = False) -> bool:
+        """Return True if a subject has differed from its reported state for long enough."""
+        now, before = self._context.now, self._state(subject)
+        if state == before:
+            self._differs_since.pop(subject, None)
+        if state == before or before is None or in_transition:
+            self._settled_since.pop(subject, None)
+        elif now >= self._settled_since.setdefault(subject, now) + SETTLE_TIME:
+            return True
+        return state != before and now >= self._differs_since.setdefault(subject, now) + TRANSITION_TIME
+
+    def _silent(self, subject: str, state: str) -> Change:
+        self._differs_since.pop(subject, None)
+        self._settled_since.pop(subject, None)
+        now, before = max(1, self._context.wall_time), self._history.reported.get(subject)
+        version = -now if before is None else max(now, before.version + 1)
+        return Change(None, Reported(subject, version, state))
+
+    def _event(
+        self, subject: str, state: str, kind: EventKind, text: str, service: str = "", nodeid: int = 0
+    ) -> Change:
+        from hashlib import blake2b  # imported late, because most nodes have no alerts
+
+        now, before = max(1, self._context.wall_time), self._history.reported.get(subject)
+        version = before.version if before is not None else now
+        # Each partition that loses quorum is an event of its own.
+        ident = blake2b(repr((subject, version, state, nodeid)).encode(), digest_size=8).hexdigest()
+        node = printable(self._ledger.name_of(nodeid)) if nodeid else ""
+        text = printable(text.strip())[:EVENT_TEXT_MAX]
+        reported = self._silent(subject, state).reported
+        event = Event(ident, kind, now, text, printable(service), node, nodeid)
+        return Change(event, reported._replace(version=abs(reported.version)))
+
+    # The subjects.
+
+    def _of_quorum(self, view: View) -> Iterator[Change]:
+        state, members = PRESENT if self.has_quorum else LOST, view.named(self._context.members)
+        if self._state(QUORUM) is None:  # a node that has just booted has lost nothing
+            if state == PRESENT:
+                yield self._silent(QUORUM, state)
+        elif self._is_due(QUORUM, state):
+            kind, text = EventKind.QUORUM_REGAINED, f"Quorum is regained, with {members}."
+            if state == LOST:
+                others = view.named(view.absences) or "the other voters"
+                kind = EventKind.QUORUM_LOST
+                text = (
+                    f"Quorum is lost on {members}, which cannot reach {others}. The services may be running"
+                    " there, so do not start them by hand."
+                )
+            yield self._event(QUORUM, state, kind, text, nodeid=view.nodeid)
+
+    def _of_node(self, view: View, nodeid: int) -> Iterator[Change]:
+        subject, name = f"{NODE}{nodeid}", view.names[nodeid]
+        before = self._state(subject)
+        if nodeid not in view.absences:
+            if before is None:
+                yield self._silent(subject, PRESENT)
+            elif self._is_due(subject, PRESENT):
+                text = f"{name} has returned."
+                yield self._event(subject, PRESENT, EventKind.NODE_RETURNED, text, "", nodeid)
+        elif nodeid in self._ledger.memory.confirmed_off and before != FENCED:
+            if before in (None, PRESENT):
+                yield self._event(subject, LOST, EventKind.NODE_LOST, f"{name} is lost.", "", nodeid)
+            text = f"{name} has been fenced, or an operator has confirmed that it is off."
+            yield self._event(subject, FENCED, EventKind.NODE_FENCED, text, "", nodeid)
+        elif before not in (None, PRESENT):
+            self._is_due(subject, before)  # its return has not lasted
+        elif self._is_due(subject, LOST, in_transition=self._ledger.is_restarting(nodeid)):
+            health = node_health(view, nodeid)
+            if view.absences[nodeid].is_off and before is not None:
+                yield self._event(subject, LEFT, EventKind.NODE_LEFT, f"{name} has shut down.", "", nodeid)
+            else:
+                text = f"{name} is lost. {health.reason} {health.next_step}"
+                yield self._event(subject, LOST, EventKind.NODE_LOST, text, "", nodeid)
+
+    def _of_place(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
+        subject, state = PLACE + health.name, ", ".join(sorted(health.active))
+        before = self._state(subject)
+        if not state or health.state is Health.UNKNOWN:
+            self._is_due(subject, before or "")
+        elif before is None:
+            yield self._silent(subject, state)
+        elif self._is_due(subject, state):
+            old, new = set(before.split(", ")), set(health.active)
+            if old <= new or new <= old or not old - new <= set(view.names.values()):
+                yield self._silent(subject, state)  # a copy has started or stopped, or a node was renamed
+                return
+            source, target = ", ".join(sorted(old - new)), ", ".join(sorted(new - old))
+            text = f"{health.name} has moved from {source} to {target}. {_last_start(view, instance)}"
+            nodeid = _nodeid(view, min(new - old))
+            yield self._event(subject, state, EventKind.SERVICE_MOVED, text, health.name, nodeid)
+
+    def _of_health(self, view: View, health: ServiceHealth) -> Iterator[Change]:
+        subject, state = HEALTH + health.name, health.state.name
+        before = self._state(subject)
+        if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
+            yield self._silent(subject, state)
+        elif self._is_due(subject, state, in_transition=health.in_transition):
+            if health.state in _PROBLEMS:
+                kind, words = _PROBLEMS[health.state]
+                text = f"{health.name} {words}. {health.reason} {health.next_step}"
+            else:
+                was_stopped = before == Health.STOPPED.name
+                kind = EventKind.SERVICE_STARTED if was_stopped else EventKind.SERVICE_RECOVERED
+                text = f"{health.name} is healthy on {', '.join(health.active)}."
+            last_place = (self._state(PLACE + health.name) or "").partition(", ")[0]
+            nodeid = _nodeid(view, health.active[0] if health.active else last_place)
+            yield self._event(subject, state, kind, text, health.name, nodeid)
+
+
+def _nodeid(view: View, name: str) -> int:
+    return next((nodeid for nodeid, one in view.names.items() if one == name), 0)
+
+
+def _last_start(view: View, instance: Instance) -> str:
+    """Return the history's line about a service's last start, which names the cause of a move."""
+    for event in reversed(view.table.history):
+        if (event.entity, event.number, event.role) == (Entity.INSTANCE, instance.number, ACTIVE):
+            return f"It is {event.text}."
+    return ""

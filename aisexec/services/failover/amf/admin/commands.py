@@ -1,0 +1,242 @@
+"""The library calls behind `aisctl status`: status, history, why, what-if and administrative commands."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from aisexec import icmap
+from aisexec.services.base.service import Client, Context
+from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
+from aisexec.services.failover.amf.admin.operations import Verdict, validate_request
+from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
+from aisexec.services.failover.amf.admin.status import history_rows, status_rows
+from aisexec.services.failover.amf.admin.what_if import what_if
+from aisexec.services.failover.amf.admin.why import gone_hint, why
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.health.observer import Observer
+from aisexec.services.failover.amf.health.service import SEE_WHY, service_health
+from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
+from aisexec.services.failover.amf.messages import AdminCommand, Send
+from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
+from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
+from aisexec.services.ledger.messages import Use
+from aisexec.totem.types import LOG_NOTICE
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.health import pack_page
+from aisexec_ipc.layouts.amf import (
+    AMF_ENTITY_REQUEST,
+    AMF_LIST_REQUEST,
+    AMF_WHAT_IF_REQUEST,
+    AmfRequest,
+    Entity,
+    Operation,
+    pack_document,
+    pack_rows,
+    pack_text,
+)
+from aisexec_ipc.layouts.calls import payload
+
+_ANSWERED_AT_ONCE: Final = (Operation.GONE, Operation.FENCE, Operation.ENSURE_OFF)
+
+MISMATCHED: Final = "amf.conf on this node differs from the cluster's; run the command on another node"
+
+
+class Commands:
+    """Answers operators' requests from the local table, and multicasts the commands that change it."""
+
+    def __init__(
+        self,
+        context: Context,
+        status: NodeStatus,
+        send: Send,
+        takeover: Takeover,
+        health: Observer,
+        dlm_fencing: DlmFencing,
+    ) -> None:
+        self._dlm_fencing = dlm_fencing
+        self._health = health
+        self._context = context
+        self._status = status
+        self._takeover = takeover
+        self._ledger = takeover.ledger
+        self.pending = PendingCommands(context, status, send, takeover.ledger)
+
+    def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
+        """Return the handlers by request id."""
+        return {
+            AmfRequest.LIST: self._list,
+            AmfRequest.HISTORY: self._history,
+            AmfRequest.HEALTH: self._health_page,
+            AmfRequest.WHY: self._why,
+            AmfRequest.WHAT_IF: self._what_if,
+            AmfRequest.ADMIN: self._admin,
+        }
+
+    def _list(self, client: Client, message: bytes) -> None:
+        request = AMF_LIST_REQUEST.unpack(message)
+        table, components = self._status.table, bool(decode_name(request.entity))
+        absent = table.nodes.keys() - set(self._context.members)
+        lost_since = {nodeid: round(1e9 * (self._health.lost_since(nodeid) or 0)) for nodeid in absent}
+        rows = list(status_rows(table, components=components, lost_since=lost_since))
+        self._context.respond(client.id, pack_rows(AmfRequest.LIST, CsError.OK, rows, request.skip))
+
+    def _health_page(self, client: Client, message: bytes) -> None:
+        cluster, skip = self._status.table.cluster, AMF_LIST_REQUEST.unpack(message).skip
+        page, units = [], 0
+        for instance in cluster.instances[skip : skip + HEALTH_UNITS_MAX]:
+            if units < HEALTH_UNITS_MAX:
+                page.append(instance)
+                units += len(cluster.groups[instance.group].units)
+        health, left = self._health.cluster(page), max(0, len(cluster.instances) - skip - len(page))
+        version = f"{cluster.digest} {self._status.ring_seq} {health.quorate}"
+        self._context.respond(client.id, pack_document(AmfRequest.HEALTH, pack_page(health, version, left)))
+
+    def _history(self, client: Client, message: bytes) -> None:
+        request, table = AMF_LIST_REQUEST.unpack(message), self._status.table
+        name = decode_name(request.entity)
+        target = find_entity(table.cluster, name) if name else None
+        if name and target is None:
+            self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.NOT_EXIST, []))
+            return
+        rows = list(history_rows(table, target))
+        self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.OK, rows, request.skip))
+
+    def _why(self, client: Client, message: bytes) -> None:
+        table = self._status.table
+        target = find_entity(table.cluster, decode_name(AMF_ENTITY_REQUEST.unpack(message).entity))
+        if target is None:
+            self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.NOT_EXIST))
+            return
+        lines = []
+        if self._ledger.is_two_node and not table.may_assign:  # one of two nodes has started alone
+            lines += [
+                gone_hint(node.name) for node in table.cluster.nodes if node.nodeid not in table.present
+            ]
+        lines += why(table, target, self._context.wall_time)
+        if target.entity is Entity.INSTANCE:
+            service = service_health(self._health.view(), table.cluster.instances[target.number])
+            lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
+            if service.next_step and not service.next_step.startswith(SEE_WHY):
+                lines.append(f"Next step: {service.next_step}")
+        waits = *self._ledger.waiting_for(Use.SERVICES), *self._takeover.reverted.waiting_for()
+        lines += [f"Waiting for {what}." for what in waits]
+        self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, lines))
+
+    def _what_if(self, client: Client, message: bytes) -> None:
+        request = AMF_WHAT_IF_REQUEST.unpack(message)
+        packed = payload(message, AMF_WHAT_IF_REQUEST.size, 4 * request.nodes)
+        nodes = struct.unpack(f"<{request.nodes}I", packed)
+        rows = list(what_if(self._status.table, frozenset(nodes), self._health, self._takeover))
+        self._context.respond(client.id, pack_rows(AmfRequest.WHAT_IF, CsError.OK, rows, request.skip))
+
+    def _admin(self, client: Client, message: bytes) -> None:
+        request = AMF_ENTITY_REQUEST.unpack(message)
+        name, destination = decode_name(request.entity), decode_name(request.node)
+        if request.operation not in tuple(Operation):
+            error, text = Verdict(CsError.INVALID_PARAM, "unknown operation")
+        elif request.operation == Operation.GONE:
+            error, text = self._declare_gone(name)
+        elif request.operation == Operation.FENCE:
+            error, text = self._fence(client, name)
+        elif request.operation == Operation.ENSURE_OFF:
+            error, text = self._ensure_off(client, name, destination)
+        else:
+            error, text = self._submit(client, Operation(request.operation), name, destination)
+        if error == CsError.OK:
+            what = f"{Operation(request.operation).name.lower()} {name}"
+            self._context.log(LOG_NOTICE, f"Command accepted from uid {client.uid}, pid {client.pid}: {what}")
+        if error != CsError.OK or request.operation in _ANSWERED_AT_ONCE:
+            self._context.respond(client.id, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
+
+    def _submit(self, client: Client, operation: Operation, name: str, destination: str) -> Verdict:
+        """Validate a command against the local table, and multicast it if it is valid."""
+        table = self._status.table
+        if self._context.nodeid in table.mismatched:
+            return Verdict(CsError.BAD_OPERATION, MISMATCHED)
+        target = find_entity(table.cluster, name)
+        node = find_entity(table.cluster, destination) if destination else EntityRef(Entity.NODE, 0)
+        if target is None or node is None or node.entity is not Entity.NODE:
+            return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
+        if self._ledger.has_provider and not self._context.quorate:
+            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
+        needs_lease = self._ledger.may_be_replaced(Use.SERVICES)
+        if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.can_lift_leases:
+            absent = sorted(self._context.options.addresses.keys() - self._ledger.members)
+            names = ", ".join(map(self._ledger.name_of, absent)) or "the absent nodes"
+            text = (
+                f"{names} could get quorum without knowing of the maintenance, and start the services again"
+            )
+            advice = "wait until more nodes are online, run this release and have the same voters"
+            return Verdict(CsError.BAD_OPERATION, f"{text}; {advice}")
+        command = AdminCommand(operation, target, node.number)
+        verdict = validate_request(table, command)
+        if verdict.error == CsError.OK:
+            self.pending.submit(client.id, command)
+        return verdict
+
+    def _fence(self, client: Client, name: str) -> Verdict:
+        """Start fencing a node. That can take minutes, so the client reads the result from cmap."""
+        ledger, nodeid = self._ledger, self._ledger.find_node(name)
+        if client.uid:
+            return Verdict(CsError.BAD_OPERATION, "only root may fence a node")
+        if nodeid is None:
+            return Verdict(CsError.NOT_EXIST, f"there is no node {name}")
+        if nodeid == self._context.nodeid:
+            return Verdict(CsError.BAD_OPERATION, "a node cannot fence itself; run this on another node")
+        if not (ledger.fencing.config.is_configured and ledger.fencing.config.has_device(nodeid)):
+            return Verdict(CsError.BAD_OPERATION, "corosync.conf has no fence device for this node")
+        if ledger.term is None:
+            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
+
+        def publish(state: str) -> None:
+            self._context.map.set(f"{REQUEST_KEY}{nodeid}", icmap.text(state))
+
+        def on_done(problem: str) -> None:
+            publish(f"{RequestState.FAILED}: {problem}" if problem else RequestState.FENCED)
+
+        publish(RequestState.RUNNING)
+        ledger.fence(nodeid, "an operator has asked for it", on_done)
+        return Verdict(CsError.OK)
+
+    def _ensure_off(self, client: Client, name: str, since: str) -> Verdict:
+        """Answer dlm_controld's fence agent, which repeats the request until it succeeds."""
+        nodeid = self._ledger.find_node(name)
+        if client.uid:
+            return Verdict(CsError.BAD_OPERATION, "only root may fence a node")
+        if nodeid is None or nodeid == self._context.nodeid:
+            return Verdict(CsError.NOT_EXIST, f"there is no other node {name}")
+        if not (since.isdecimal() and int(since) < 2**63):
+            return Verdict(CsError.INVALID_PARAM, "the time must be in seconds since 1970")
+        wait = self._dlm_fencing.ensure_off(nodeid, int(since))
+        return Verdict(CsError.BAD_OPERATION, f"waiting for {wait}") if wait else Verdict(CsError.OK)
+
+    def _confirm_stopped(self, nodeid: int) -> Verdict:
+        if self._ledger.term is None or not self._status.synchronised:
+            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
+        if not self._status.participates:
+            return Verdict(CsError.BAD_OPERATION, MISMATCHED)
+        self._takeover.confirm_stopped(nodeid)
+        self._context.log(LOG_NOTICE, f"An operator has declared that node {nodeid} runs no services")
+        return Verdict(CsError.OK)
+
+    def _declare_gone(self, name: str) -> Verdict:
+        """Accept an operator's word that a lost node is off. Locks need this for nodes without units, too."""
+        target = find_entity(self._status.table.cluster, name)
+        if target is not None and target.entity is not Entity.NODE:
+            return Verdict(CsError.INVALID_PARAM, "only a node can be declared gone")
+        nodeid = self._ledger.find_node(name) if target is None else target.number
+        if nodeid is None:
+            return Verdict(CsError.NOT_EXIST, f"there is no {name}")
+        if nodeid in self._context.members and self._takeover.reverted.may_run_services(nodeid):
+            return self._confirm_stopped(nodeid)
+        if nodeid in self._context.members:
+            return Verdict(CsError.BAD_OPERATION, "the node is still a member of the cluster")
+        if not self._ledger.confirm_off(nodeid):
+            return Verdict(
+                CsError.BAD_OPERATION, NO_QUORUM
+            )
+        self._context.log(LOG_NOTICE, f"An operator has declared node {nodeid} powered off")
+        return Verdict(CsError.OK)

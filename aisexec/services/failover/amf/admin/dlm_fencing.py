@@ -1,0 +1,119 @@
+"""Answers dlm_controld's question whether a node has been off since it failed. See docs/operating/gfs2.md.
+
+The only proof is the ledger's: a fence device or an operator has confirmed that the node is off. The ledger
+obtains that for a lost node by itself. A fence is requested here only if the ledger will not, because it has
+released the node without one, or because the node is a member that may still hold DLM's locks.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.ledger.messages import Use
+from aisexec.totem.types import LOG_NOTICE, Configuration
+
+MEMBER_GRACE: Final = 60.0
+"""The seconds that a member gets to restart its dlm_controld, or to report that it runs nothing."""
+
+NOTICE_DELAY_MAX: Final = 5.0
+"""The seconds by which dlm_controld may have noticed a failure after the daemon."""
+
+RETRY_DELAY: Final = 10.0
+"""Seconds between a failed request to fence a node and the next one."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    joined_at: float = -inf
+    idle_at: float = -inf
+    """When the node last reported that it runs nothing, if it has done so since it joined."""
+    off_until: tuple[float, float] = -inf, -inf
+    """When the node last rejoined after a proof that it was off, by the monotonic and the wall clock."""
+    next_request_at: float = -inf
+    logged: tuple[int, str] = 0, ""
+
+
+class DlmFencing:
+    """Remembers when other nodes were off or idle, which the ledger forgets when they rejoin."""
+
+    def __init__(self, context: Context, status: NodeStatus, takeover: Takeover) -> None:
+        self._context = context
+        self._status = status
+        self._takeover = takeover
+        self._ledger = takeover.ledger
+        self._peers: dict[int, _Peer] = {}
+
+    def _peer(self, nodeid: int) -> _Peer:
+        return self._peers.setdefault(nodeid, _Peer())
+
+    def on_configuration(self, change: Configuration) -> None:
+        """Note the nodes that have joined. Must be called before the ledger synchronises."""
+        context = self._context
+        for nodeid in change.joined:
+            peer = self._peer(nodeid)
+            peer.joined_at, peer.idle_at = context.now, -inf
+            if nodeid in self._ledger.memory.confirmed_off:
+                peer.off_until = context.now, context.wall_time / 1e9
+
+    def on_node_idle(self, nodeid: int) -> None:
+        """Note that a node runs nothing. DLM's agent does not count as stopped while there is a lockspace."""
+        self._peer(nodeid).idle_at = self._context.now
+
+    def ensure_off(self, nodeid: int, fail_time: int) -> str:
+        """Return an empty string if a node has been off since `fail_time`, or else what that waits for.
+
+        `fail_time` is this node's wall clock, rounded down to seconds.
+        """
+        context, peer, name = self._context, self._peer(nodeid), self._ledger.name_of(nodeid)
+        failed_at = context.now - (context.wall_time / 1e9 - fail_time)
+        # Both clocks have to agree, so that a step of the wall clock cannot make an old proof look new.
+        was_off = peer.off_until[0] >= failed_at + 1 and peer.off_until[1] >= fail_time + 1
+        wait = "" if was_off or self._is_off(nodeid) else self._wait(nodeid, failed_at)
+        if peer.logged != (fail_time, wait):
+            peer.logged = fail_time, wait
+            text = f"is waiting for {wait}" if wait else f"may begin: {name} has been off since it failed"
+            context.log(LOG_NOTICE, f"DLM recovery {text}")
+        return wait
+
+    def _is_off(self, nodeid: int) -> bool:
+        ledger = self._ledger
+        is_absent = nodeid not in self._context.members
+        return is_absent and nodeid in ledger.memory.confirmed_off and ledger.has_left(nodeid, Use.ALL)
+
+    def _wait(self, nodeid: int, failed_at: float) -> str:
+        """Return what recovery waits for, and request a fence if nothing else would end the wait."""
+        context, ledger, peer = self._context, self._ledger, self._peer(nodeid)
+        name, is_member = ledger.name_of(nodeid), nodeid in context.members
+        confirm = f"power it off and run: aisctl node confirm-off {name}"
+        if ledger.term is None:
+            return "quorum"
+        is_idle = peer.idle_at >= failed_at - NOTICE_DELAY_MAX or nodeid in self._takeover.idle
+        if is_idle and (is_member or ledger.has_left(nodeid, Use.SERVICES)):
+            advice = f"if it is not going to, run: aisctl node fence {name}"
+            return f"{name}, which has come back without locks, to start dlm_controld; {advice}"
+        if self._status.table.is_in_maintenance(nodeid):
+            return f"the maintenance of {name} to end; to recover before that, {confirm}"
+        if ledger.is_awaited(nodeid) or nodeid in ledger.known_off or nodeid in ledger.failed_stops:
+            return f"fencing of {name}"
+        config = ledger.fencing.config
+        if not (config.is_configured and config.has_device(nodeid) and config.always_powers_off(nodeid)):
+            return f"an operator, because fencing does not power off {name}; {confirm}"
+        # Two nodes whose partition has healed each ask about the other.
+        grace = MEMBER_GRACE + ledger.fence_race_delay(context.nodeid, nodeid)
+        if is_member and context.now < max(failed_at, peer.joined_at) + grace:
+            return f"{name} to restart dlm_controld; it is fenced if that takes more than {grace:g} s"
+        if context.now >= peer.next_request_at:
+            self._request(nodeid, peer)
+        return f"fencing of {name}"
+
+    def _request(self, nodeid: int, peer: _Peer) -> None:
+        def on_done(problem: str) -> None:
+            peer.next_request_at = self._context.now + RETRY_DELAY
+
+        peer.next_request_at = inf
+        self._ledger.fence(nodeid, "it may still hold locks of DLM", on_done)

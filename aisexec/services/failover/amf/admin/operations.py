@@ -1,0 +1,197 @@
+"""Administrative operations: validated on the node that is asked, then validated and applied on all nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import in_words, units_of
+from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.fitness import assess, shortfalls
+from aisexec.services.failover.amf.table.preferences import follower_problems, note_operator_move
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.replica_record import record_key
+from aisexec.services.failover.amf.table.stamps import Setting, Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import NO_OP, Admin, Entity, Operation
+
+_STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
+    Operation.UNLOCK: (frozenset({Admin.LOCKED, Admin.SHUTTING_DOWN}), Admin.UNLOCKED),
+    Operation.LOCK: (frozenset({Admin.UNLOCKED, Admin.SHUTTING_DOWN}), Admin.LOCKED),
+    Operation.LOCK_INSTANTIATION: (frozenset({Admin.LOCKED}), Admin.LOCKED_INSTANTIATION),
+    Operation.UNLOCK_INSTANTIATION: (frozenset({Admin.LOCKED_INSTANTIATION}), Admin.LOCKED),
+    Operation.SHUTDOWN: (frozenset({Admin.UNLOCKED}), Admin.SHUTTING_DOWN),
+}
+"""For each operation, the administrative states in which it is allowed and the state that it leads to."""
+
+_MAINTENANCE: Final = (Operation.MAINTENANCE_ON, Operation.MAINTENANCE_OFF)
+
+
+class Verdict(NamedTuple):
+    """The result of validating a command, with the reason for a refusal."""
+
+    error: CsError
+    reason: str = ""
+
+
+_OK: Final = Verdict(CsError.OK)
+
+
+def validate_request(table: Table, command: AdminCommand) -> Verdict:
+    """Validate a command before it is sent. Unlike `validate`, also refuse to move from a lost node."""
+    verdict = validate(table, command)
+    if verdict.error is not CsError.OK or command.operation is not Operation.SI_SWAP:
+        return verdict
+    units = (table.cluster.units[unit] for unit in table.actives(command.target.number))
+    lost = next((unit.node for unit in units if unit.nodeid and unit.nodeid not in table.present), "")
+    reason = (
+        f"it may still run on the lost node {lost}. If that is powered off, run: aisctl node confirm-off"
+        f" {lost}"
+    )
+    return Verdict(CsError.BAD_OPERATION, reason) if lost else _OK
+
+
+def validate(table: Table, command: AdminCommand) -> Verdict:
+    """Return whether a command can be applied to the table. The result is the same on all nodes."""
+    operation, target, _ = command
+    if operation in _STATE_CHANGES:
+        state, (allowed_in, result) = table.admin_state(*target), _STATE_CHANGES[operation]
+        if state not in allowed_in:
+            return Verdict(NO_OP if state is result else CsError.BAD_OPERATION, f"it is {in_words(state)}")
+    elif operation is Operation.SI_SWAP:
+        return _validate_swap(table, command)
+    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        return _validate_promotion(table, command)
+    elif operation is Operation.REPAIRED:
+        states = (table.units[unit] for unit in units_of(table.cluster, target))
+        faults = [one.fault or one.has_failed for one in states]
+        if target.entity is Entity.NODE:
+            faults.append(table.nodes[target.number].fault)
+        return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
+    elif operation in _MAINTENANCE:
+        if target.entity not in (Entity.CLUSTER, Entity.NODE):
+            return Verdict(CsError.INVALID_PARAM, "maintenance applies only to a node or the cluster")
+        is_on = target.number in table.maintenance
+        if is_on is (operation is Operation.MAINTENANCE_ON):
+            return Verdict(NO_OP, f"maintenance is already {'on' if is_on else 'off'}")
+    return _OK
+
+
+def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
+    if command.target.entity is not Entity.INSTANCE:
+        return Verdict(CsError.INVALID_PARAM, "only services can be moved")
+    source, destination = _swap_units(table, command)
+    if source is None:
+        return Verdict(CsError.BAD_OPERATION, "it is not active on any node")
+    if destination is None:
+        return Verdict(CsError.BAD_OPERATION, "no other node can run it")
+    if destination == source:
+        return Verdict(NO_OP, "it already runs there")
+    units = table.cluster.units
+    pending = [unit for unit, one in table.assignments[command.target.number].items() if not one.done]
+    if any(table.is_in_maintenance(units[unit].nodeid) for unit in (source, destination, *pending)):
+        return Verdict(CsError.BAD_OPERATION, "a node involved is in maintenance")
+    if pending:
+        return Verdict(CsError.TRY_AGAIN, "a start or stop is in progress")
+    reason = next(table.obstacles(units[destination]), "")
+    scores = table.scores(table.cluster.groups[units[destination].group])
+    if scores is not None and destination not in scores:
+        reason = reason or "its replica on that node cannot be promoted now"
+    if assess(table, units[destination]).rank > assess(table, units[source]).rank:  # it would move back
+        reason = reason or next(shortfalls(table, units[destination]), "")
+    reason = reason or _follower_left_behind(table, units[source], units[destination])
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
+
+
+def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
+    """Return why a move would stop a service that runs `with` this one, and so be undone at once, or ""."""
+    if not table.all_have_ledger:
+        return ""
+    able = {follower.number for follower, problem in follower_problems(table, source) if not problem}
+    for follower, problem in follower_problems(table, destination, is_retry=True):
+        if problem and follower.number in able:
+            what = f"{follower.label} runs with it and cannot run on {destination.label} ({problem})"
+            return f"{what}; to move it anyway, first run: aisctl service stop {follower.label}"
+    return ""
+
+
+def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
+    cluster, (entity, instance) = table.cluster, command.target
+    group = cluster.groups[cluster.instances[instance].group] if entity is Entity.INSTANCE else None
+    if group is None or not table.guards_replicas(group):
+        text = "this needs a service with one primary, a quorum provider and release 1.4.0 on all members"
+        return Verdict(CsError.BAD_OPERATION, text)
+    units = (cluster.units[number] for number in group.units)
+    unit = next((one for one in units if one.nodeid == command.destination), None)
+    if unit is None:
+        return Verdict(CsError.BAD_OPERATION, "name a node that has a replica of it")
+    if unit.number in table.actives(instance):
+        return Verdict(NO_OP, "it already runs there")
+    for other in (cluster.units[number] for number in table.conflicts(instance, unit.number)):
+        if other.nodeid in table.present:
+            return Verdict(
+                CsError.BAD_OPERATION, f"it is active on {other.node}; use move, which loses no data"
+            )
+        text = (
+            f"it may still run on {other.node}. If that is powered off, run: aisctl node confirm-off"
+            f" {other.node}"
+        )
+        return Verdict(CsError.BAD_OPERATION, text)
+    reason = next(table.obstacles(unit), "")
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
+
+
+def _swap_units(table: Table, command: AdminCommand) -> tuple[int | None, int | None]:
+    """Return the units that SI_SWAP moves an instance from and to."""
+    instance, nodeid = command.target.number, command.destination
+    plan, cluster = table.plan[instance], table.cluster
+    active = next((unit for unit, role in plan.items() if role is ACTIVE), None)
+    units = cluster.groups[cluster.instances[instance].group].units
+    if nodeid:
+        return active, next((unit for unit in units if cluster.units[unit].nodeid == nodeid), None)
+    standby = next((unit for unit, role in plan.items() if role is STANDBY), None)
+    if standby is not None:
+        return active, standby
+    free = (unit for unit in units if unit not in plan and table.is_in_service(cluster.units[unit]))
+    return active, next(free, None)
+
+
+def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
+    """Apply a delivered command. Return False if it has become invalid since it was sent."""
+    if validate(table, command).error is not CsError.OK:
+        return False
+    operation, target, _ = command
+    if operation in _STATE_CHANGES or operation in _MAINTENANCE:
+        table.admin_time = max(table.admin_time + 1, time)
+        changed = Stamps(0, {Setting(operation in _MAINTENANCE, *target): table.admin_time})
+        table.admin_stamps = table.admin_stamps.join(changed)
+    if operation in _STATE_CHANGES:
+        updates.set_admin_state(table, target, _STATE_CHANGES[operation][1])
+    elif operation is Operation.SI_SWAP:
+        source, destination = _swap_units(table, command)
+        assert source is not None
+        assert destination is not None
+        updates.swap_units(table, source, destination)
+        note_operator_move(table, table.cluster.units[destination])
+    elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
+        group = table.cluster.groups[table.cluster.instances[target.number].group]
+        record = table.replica_record(group).overridden(command.destination, time)
+        table.attributes.put(record_key(group), record.text, record.version)
+        table.mark_group(group.number)
+    elif operation is Operation.SG_ADJUST:
+        for unit in units_of(table.cluster, target):
+            updates.clear_plan(table, table.cluster.units[unit].group)
+    elif operation is Operation.REPAIRED:
+        for unit in units_of(table.cluster, target):
+            table.units[unit].has_failed = False
+            updates.repair_unit(table, unit)
+        if target.entity is Entity.NODE:
+            updates.set_node_fault(table, target.number, "")
+    elif operation is Operation.MAINTENANCE_ON:
+        updates.set_maintenance(table, table.maintenance | {target.number})
+    elif operation is Operation.MAINTENANCE_OFF:
+        updates.set_maintenance(table, table.maintenance - {target.number})
+    return True

@@ -1,0 +1,115 @@
+"""Delays the answer to an administrative command until the command is certain to last.
+
+A command counts only if it is delivered while the ring has quorum. It is answered when this node has stored
+it, and a command for maintenance only when the nodes no longer need their leases.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Final
+
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.messages import AdminCommand, Send
+from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
+from aisexec.services.ledger.engine import Ledger
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfRequest, Operation, pack_text
+
+POLL_INTERVAL: Final = 0.005
+
+TIMEOUT_LEASES: Final = 3
+"""The number of leases after which a command is answered with an error. A new ring forms within one."""
+
+NO_QUORUM: Final = "this node has no quorum; run the command on a node that has"
+
+
+class Progress(Enum):
+    """How far a command has come."""
+
+    SENT = auto()
+    DROPPED = auto()
+    """All nodes have ignored it, because it was delivered between two terms."""
+    APPLIED = auto()
+
+
+@dataclass(slots=True)
+class Pending:
+    """A command whose client is waiting. Each client has at most one, because its call blocks."""
+
+    command: AdminCommand
+    deadline: float
+    progress: Progress = Progress.SENT
+
+
+class PendingCommands:
+    """The commands of this node's clients that have not been answered yet."""
+
+    def __init__(self, context: Context, status: NodeStatus, send: Send, ledger: Ledger) -> None:
+        self._context = context
+        self._status = status
+        self._send = send
+        self._ledger = ledger
+        self._pending: dict[int, Pending] = {}
+        self._timer: Alarm | None = None
+
+    def submit(self, client: int, command: AdminCommand) -> None:
+        """Multicast a command, and answer the client later."""
+        self._pending[client] = Pending(command, self._context.now + TIMEOUT_LEASES * self._ledger.lease)
+        self._send(command)
+        self._poll_later()
+
+    def on_delivered(self, command: AdminCommand, *, applied: bool) -> None:
+        """Note the delivery of one of this node's commands."""
+        for pending in self._pending.values():
+            if pending.progress is Progress.SENT and pending.command == command:
+                pending.progress = Progress.APPLIED if applied else Progress.DROPPED
+                return
+
+    def on_reload(self) -> None:
+        """Fail the commands that have not been applied: they name entities by their old numbers."""
+        for client, pending in list(self._pending.items()):
+            if pending.progress is not Progress.APPLIED:
+                self._answer(client, CsError.BAD_OPERATION, "amf.conf has just changed; repeat the command")
+
+    def on_disconnected(self, client: int) -> None:
+        """Forget a client's command."""
+        self._pending.pop(client, None)
+
+    def _poll_later(self) -> None:
+        if self._pending and (self._timer is None or not self._timer.pending):
+            self._timer = self._context.call_later(POLL_INTERVAL, self._poll)
+
+    def _poll(self) -> None:
+        for client, pending in list(self._pending.items()):
+            if pending.progress is Progress.APPLIED and self._is_safe(pending.command):
+                self._answer(client, CsError.OK)
+            elif self._context.now >= pending.deadline:
+                self._answer(client, CsError.BAD_OPERATION, _describe_timeout(pending))
+            elif pending.progress is Progress.DROPPED and self._ledger.term is not None:
+                pending.progress = Progress.SENT
+                self._send(pending.command)
+            elif pending.progress is Progress.DROPPED and not self._ledger.is_deciding:
+                self._answer(client, CsError.BAD_OPERATION, NO_QUORUM)
+        self._poll_later()
+
+    def _is_safe(self, command: AdminCommand) -> bool:
+        table = self._status.table
+        if command.operation is Operation.MAINTENANCE_ON:
+            nodes = filter(table.is_in_maintenance, table.present & table.nodes.keys())
+            if not all(map(self._ledger.is_known_unleased, nodes)):
+                return False
+        return self._context.machine.is_synced(ADMIN_STATE_FILE)
+
+    def _answer(self, client: int, error: CsError, text: str = "") -> None:
+        del self._pending[client]
+        self._context.respond(client, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
+
+
+def _describe_timeout(pending: Pending) -> str:
+    if pending.progress is not Progress.APPLIED:
+        return "the cluster is changing its membership; check the status, and repeat the command if necessary"
+    return "the command is in effect, but not enough nodes have stored it; check their state directories"

@@ -1,0 +1,130 @@
+"""The rows that `aisctl status` shows as status and history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Final
+
+from aisexec.config.types.cluster import Kind, Node, Unit
+from aisexec.services.failover.amf.admin.why_replicas import data_note
+from aisexec.services.failover.amf.messages import FIT
+from aisexec.services.failover.amf.names import EntityRef, short_name, units_of
+from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Admin, Entity, Operational, Presence, Row
+
+_IN_PROGRESS: Final = (Presence.INSTANTIATING, Presence.TERMINATING)
+_AILING: Final = (Presence.RESTARTING, Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
+
+
+def status_rows(
+    table: Table, *, components: bool = False, lost_since: Mapping[int, int] = MappingProxyType({})
+) -> Iterator[Row]:
+    """Yield rows for the cluster, its nodes, each instance with its assignments, and all units.
+
+    Component rows are included for unfinished assignments, or for all of them if `components` is set.
+    `lost_since` has the time at which each absent node was lost, or 0.
+    """
+    cluster = table.cluster
+    yield Row(
+        Entity.CLUSTER, "cluster", "cluster",
+        admin=table.admin_state(Entity.CLUSTER, 0),
+        operational=Operational.ENABLED if table.may_assign else Operational.DISABLED,
+        presence=table.phase,
+        note="maintenance" if 0 in table.maintenance else "",
+    )  # fmt: skip
+    unnamed = sorted(table.nodes.keys() - {node.nodeid for node in cluster.nodes})  # see `Cluster.any_node`
+    for node in (*cluster.nodes, *(Node(str(nodeid), nodeid) for nodeid in unnamed)):
+        state, is_present = table.nodes[node.nodeid], node.nodeid in table.present
+        # Tools and scripts match these notes.
+        note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")
+        yield Row(
+            Entity.NODE, node.name, node.name,
+            note=note if is_present else "other amf.conf" if node.nodeid in table.mismatched else "not there",
+            nodeid=node.nodeid,
+            admin=table.admin_state(Entity.NODE, node.nodeid),
+            operational=Operational.ENABLED if is_present and not state.fault else Operational.DISABLED,
+        )  # fmt: skip
+    for instance in cluster.instances:
+        group = cluster.groups[instance.group]
+        yield Row(
+            Entity.INSTANCE, instance.name, instance.label, group.name, "" if group.enabled else "disabled",
+            admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
+        )  # fmt: skip
+        for number, assignment in table.assignments[instance.number].items():
+            unit = cluster.units[number]
+            yield Row(
+                Entity.ASSIGNMENT, instance.name, instance.label, unit.name, _note(table, unit, assignment),
+                nodeid=unit.nodeid, role=assignment.role, confirmed=assignment.done,
+                since=lost_since.get(unit.nodeid, assignment.since),
+            )  # fmt: skip
+            if components or not assignment.done:
+                yield from _component_rows(unit, assignment, table.units[number].step)
+    for unit in cluster.units:
+        one = table.units[unit.number]
+        fault = one.fault or _unfitness(table, unit)
+        yield Row(
+            Entity.UNIT, unit.name, unit.label, cluster.groups[unit.group].name,
+            fault or current_note(table, unit),
+            nodeid=unit.nodeid,
+            admin=table.admin_state(Entity.UNIT, unit.number),
+            operational=Operational.DISABLED if fault else Operational.ENABLED,
+            presence=one.presence,
+            since=one.since,
+        )  # fmt: skip
+
+
+def current_note(table: Table, unit: Unit) -> str:
+    """Return what is wrong with a unit at present. Only the history has the failures that are over."""
+    state, trouble = table.units[unit.number], table.troubles.get(unit.number)
+    if state.fault or state.presence in _AILING:
+        return state.note
+    return trouble.reason if trouble is not None and unit.nodeid in table.present else ""
+
+
+def _unfitness(table: Table, unit: Unit) -> str:
+    return table.fitness.get(unit.number, FIT).reason if unit.nodeid in table.present else ""
+
+
+def _note(table: Table, unit: Unit, assignment: Assignment) -> str:
+    is_standby_replica = unit.replica is not None and assignment.role is STANDBY and assignment.done
+    is_barred = is_standby_replica and (table.score(unit) is None or data_note(table, unit))
+    unpromotable = "cannot take over now" if is_barred else ""
+    return "; ".join(filter(None, (_unfitness(table, unit), unpromotable, current_note(table, unit))))
+
+
+def _component_rows(unit: Unit, assignment: Assignment, step: PendingStep | None) -> Iterator[Row]:
+    """Yield a row for each component that AMF runs in a unit. Yield nothing if there is only one."""
+    shown = [pair for pair in enumerate(unit.components) if pair[1].kind not in (Kind.CLEANUP, Kind.EXTERNAL)]
+    for index, component in shown if len(shown) > 1 else ():
+        runs = assignment.role is ACTIVE or (component.standby and assignment.role is not NONE)
+        if not assignment.done and step is not None:
+            runs = index < step.component  # components start in order and stop in reverse
+        presence = Presence.INSTANTIATED if runs else Presence.UNINSTANTIATED
+        if not assignment.done and step is not None and index == step.component:
+            presence = Presence.TERMINATING if step.stopping else Presence.INSTANTIATING
+        yield Row(
+            Entity.COMPONENT, component.name, short_name(component.name), unit.name,
+            nodeid=unit.nodeid,
+            presence=presence,
+            since=step.since if step is not None and presence in _IN_PROGRESS else 0,
+        )  # fmt: skip
+
+
+def history_rows(table: Table, target: EntityRef | None) -> Iterator[Row]:
+    """Yield the events that concern an entity, or all events, newest first."""
+    cluster = table.cluster
+    units = () if target is None else units_of(cluster, target)
+    for event in reversed(table.history):
+        unit = cluster.units[event.unit]
+        name, label, concerns = unit.name, cluster.groups[unit.group].label, event.unit in units
+        if event.entity is Entity.INSTANCE:
+            name, label = cluster.instances[event.number].name, cluster.instances[event.number].label
+            if target is not None and target.entity is Entity.INSTANCE:
+                concerns = event.number == target.number
+        if target is None or concerns:
+            yield Row(
+                event.entity, name, label, unit.label, event.text,
+                nodeid=unit.nodeid, role=event.role, since=event.time,
+            )  # fmt: skip

@@ -1,0 +1,128 @@
+"""Explanations for `why`, derived from the table that the scheduler uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from aisexec.config.types.cluster import Instance, Unit
+from aisexec.services.failover.amf.admin.status import current_note
+from aisexec.services.failover.amf.admin.why_placed import why_placed
+from aisexec.services.failover.amf.admin.why_replicas import data_note, why_not_promoted
+from aisexec.services.failover.amf.admin.why_unfit import why_unfit
+from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
+from aisexec.services.failover.amf.table.fitness import shortfalls
+from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
+
+ORDINALS = ("first", "second", "third")
+
+
+def why(table: Table, target: EntityRef, now: int) -> Iterator[str]:
+    """Yield lines that explain the state of an entity. `now` is in nanoseconds since 1970."""
+    cluster = table.cluster
+    yield from _why_nothing_moves(table)
+    if target.entity is Entity.INSTANCE:
+        yield from _why_instance(table, cluster.instances[target.number], now)
+        return
+    if target.entity is Entity.NODE and target.number not in table.present:
+        yield "The node is not a member of the cluster."
+    elif target.entity is Entity.NODE and table.nodes[target.number].fault:
+        yield f"The node has failed and gets no services: {table.nodes[target.number].fault}"
+    for unit in units_of(cluster, target):
+        one = cluster.units[unit]
+        yield f"{cluster.groups[one.group].label} on {one.label}: {_describe_unit(table, one, now)}"
+
+
+def gone_hint(node: str) -> str:
+    """Return advice for the operator about an absent node that blocks services from starting."""
+    return f"{node} may still be running services. If it is powered off, run: aisctl node confirm-off {node}"
+
+
+def _why_nothing_moves(table: Table) -> Iterator[str]:
+    if not table.may_assign:
+        yield "No services start in this partition: it has no quorum, or another partition may run them."
+    elif table.phase is not Phase.WORKING:
+        away = [node.name for node in table.cluster.nodes if not table.nodes[node.nodeid].ready]
+        yield f"The cluster is starting and is waiting for {', '.join(away) or 'its units'}."
+        for name in (node.name for node in table.cluster.nodes if node.nodeid in table.absent_without_lease):
+            yield gone_hint(name)
+    if 0 in table.maintenance:
+        yield "The cluster is in maintenance: no services are started, stopped or moved."
+
+
+def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
+    def is_absent(unit: Unit) -> bool:
+        return not table.hosts(unit) <= table.present
+
+    group = table.cluster.groups[instance.group]
+    assignments = table.assignments[instance.number]
+    possibly_active = [table.cluster.units[unit] for unit, one in assignments.items() if one.may_be_active]
+    state = table.admin_state(Entity.INSTANCE, instance.number)
+    if all(is_absent(table.cluster.units[one]) for one in table.actives(instance.number)):
+        is_retained = table.retained is None or instance.number in table.retained
+        sees_all = table.may_assign and is_retained and not any(map(is_absent, possibly_active))
+        yield f"{instance.label} is not active on any node{'' if sees_all else ' of this partition'}."
+        for other in table.missing_dependencies(group):
+            yield f"It starts when {other} is running."
+        if state is not Admin.UNLOCKED:
+            yield f"It is {in_words(state)}."
+        lost = [unit.label for unit in possibly_active if is_absent(unit)]
+        if lost and table.may_assign:
+            names = ", ".join(lost)
+            yield f"It may still be running on {names} (node lost); failover waits until it has stopped."
+            if (
+                any(table.runs_without_lease(unit.nodeid) for unit in possibly_active)
+                or table.retained is not None
+            ):
+                yield f"If the node is powered off, allow the failover with: aisctl node confirm-off {names}"
+        yield from _why_held_back(table, instance)
+        unreported = [node.name for node in table.cluster.nodes if node.nodeid in table.unreported]
+        if unreported and table.retained is not None and instance.number not in table.retained:
+            yield f"It may be running on {', '.join(unreported)}, which has not yet reported its services."
+    yield from why_placed(table, group)
+    yield from why_unfit(table, instance)
+    if not table.present & {table.cluster.units[unit].nodeid for unit in table.actives(instance.number)}:
+        yield from why_not_promoted(table, group)
+    for rank, number in enumerate(group.units):
+        choice = f"{ORDINALS[rank]} choice" if rank < len(ORDINALS) else f"choice {rank + 1}"
+        unit = table.cluster.units[number]
+        yield f"{unit.label} ({choice}): {_describe_unit(table, unit, now, instance)}"
+
+
+def _why_held_back(table: Table, instance: Instance) -> Iterator[str]:
+    names = {node.nodeid: node.name for node in table.cluster.nodes}
+    for nodeid in sorted(table.orphans.get(instance.number, ())):
+        name = names.get(nodeid, f"node {nodeid}")
+        yield f"It waits for {name}, which may still run it under an earlier amf.conf."
+        if nodeid not in table.present | table.mismatched and table.runs_without_lease(nodeid):
+            yield gone_hint(names.get(nodeid, str(nodeid)))
+
+
+def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None = None) -> str:
+    state = table.units[unit.number]
+    assignments = table.unit_assignments[unit.number]
+    roles = [assignments[instance.number]] if instance is not None and instance.number in assignments else []
+    if instance is None:
+        roles = list(assignments.values())
+    obstacles = [*table.obstacles(unit), *(shortfalls(table, unit) if unit.nodeid in table.present else ())]
+    if table.is_in_maintenance(unit.nodeid):
+        obstacles.append("the node is in maintenance")
+    if roles and roles[0].role is not HaState.NONE:
+        words = roles[0].role.name.lower()
+        text = words if roles[0].done else f"becoming {words}"
+        if unit.nodeid and unit.nodeid not in table.present:
+            return f"unknown, because {obstacles[0]}; it was {text} when last seen"
+    else:
+        text = "; ".join(obstacles) or "could take over"
+    if not any(one.may_be_active for one in roles) and (note := data_note(table, unit)):
+        text = note if text == "could take over" else f"{text}; {note}"
+    note = current_note(table, unit) if roles else state.note
+    if note and (state.presence is Presence.TERMINATION_FAILED or note not in text):
+        text += f" ({note})"
+    return f"{text}, {_ago(now - state.since)}" if state.fault and state.fault in text else text
+
+
+def _ago(nanoseconds: int) -> str:
+    seconds = max(0, round(nanoseconds / 1e9))
+    return f"{seconds} s ago" if seconds < 120 else f"{seconds // 60} min ago"

@@ -1,0 +1,64 @@
+"""Explains why no replica is promoted, and what an operator can do about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Set
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.records import ACTIVE, Phase
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+
+DATA_NOTES: Final[Mapping[DataState, str]] = {
+    DataState.STALE: "its data is out of date",
+    DataState.UNKNOWN: "its data may be out of date",
+}
+
+
+def data_note(table: Table, unit: Unit) -> str:
+    """Return why the data of a member's replica bars it from promotion, or an empty string."""
+    group = table.cluster.groups[unit.group]
+    is_known = unit.nodeid in table.present and bool(table.record_statuses(group))
+    return DATA_NOTES.get(table.data_state(group, unit.nodeid), "") if is_known else ""
+
+
+def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
+    """Yield lines about the data of a group that has no confirmed primary."""
+    statuses = table.record_statuses(group)
+    if not table.guards_replicas(group) or not statuses:
+        return
+    record, label = table.replica_record(group), group.label
+    units = [table.cluster.units[number] for number in group.units]
+    behind = {nodeid for nodeid, one in statuses.items() if one.stored < record.version}
+    if behind and any(one.role is ACTIVE for one in table.assignments[group.instances[0]].values()):
+        yield f"Its promotion is not yet stored on {_names(table, behind)}; check the state directory there."
+    if not table.is_record_certain(group):
+        awaited = record.contenders - table.present
+        if not awaited and not table.may_assign:
+            return
+        awaited = awaited or table.nodes_of(group) - table.present
+        problem = f"{_names(table, awaited)} may have newer data"
+    elif any(unit.nodeid in record.current and table.is_in_service(unit) for unit in units):
+        if table.may_assign and table.phase is Phase.WORKING and not table.has_primary(group):
+            current = _names(table, record.current & table.present)
+            yield f"The agent has not yet offered {current} for promotion."
+        return
+    else:
+        awaited = record.current
+        problem = f"only {_names(table, awaited)} has the current data"
+    if not awaited:
+        return
+    yield f"No replica of {label} is promoted, because {problem}. Declaring a node gone does not change that."
+    yield f"To lose no data, bring {_names(table, awaited)} back into service."
+    spare = next((unit.node for unit in units if table.is_in_service(unit)), "")
+    if spare and table.may_assign:
+        yield (
+            f"Only if that is impossible, give up every write that {spare} lacks:"
+            f" aisctl service promote {label} {spare} --accept-data-loss"
+        )
+
+
+def _names(table: Table, nodes: Set[int]) -> str:
+    names = {node.nodeid: node.name for node in table.cluster.nodes}
+    return ", ".join(names.get(nodeid, f"node {nodeid}") for nodeid in sorted(nodes))

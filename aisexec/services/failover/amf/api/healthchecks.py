@@ -1,0 +1,82 @@
+"""SA Forum healthchecks: AMF invokes a callback every period, or the component confirms its health itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from aisexec.config.types.cluster import Check, Component, Recovery
+from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfNotice, Invoked
+
+INVOCATION_DELAY = 0.02
+"""Seconds added to the period before AMF invokes a healthcheck.
+
+OpenAIS's `testamf1` polls with the period as its timeout, and needs the poll to time out before the callback
+arrives.
+"""
+
+
+@dataclass(slots=True, eq=False)
+class Healthcheck:
+    """A running healthcheck. Calls `on_failed` when it fails."""
+
+    component: Component
+    check: Check
+    invoked: Invoked
+    recovery: Recovery
+    host: Host
+    on_failed: Callable[[str, Recovery], None]
+    is_due: Callable[[], bool] = lambda: True
+    """Returns True if the component must answer healthchecks now."""
+    timer: int = 0
+    """The id of the running timer, which waits either for the next period or for the component's answer."""
+    invocation: int = 0
+
+    def start(self) -> None:
+        """Start the next period."""
+        asks = self.invoked is Invoked.BY_AMF
+        self.timer = self.host.dispatcher.call_later(
+            self._on_event, self.check.period + (INVOCATION_DELAY if asks else 0)
+        )
+
+    def confirm(self, error: int) -> None:
+        """Handle the result that the component has reported."""
+        self.stop()
+        if error == CsError.OK:
+            self.start()
+        else:
+            self.on_failed(f"reports that healthcheck {self.check.key} has failed", self.recovery)
+
+    def stop(self) -> None:
+        """Cancel the healthcheck's timer and any outstanding invocation."""
+        self.host.dispatcher.cancel(self.timer)
+        self.host.dispatcher.cancel(self.invocation)
+
+    def _on_event(self, event: Any) -> None:
+        """Handle the end of a period, a timeout or the component's answer."""
+        error = getattr(event, "error", None)
+        if self.invoked is Invoked.BY_COMPONENT:
+            self.on_failed(
+                f"sent no healthcheck confirmation for {self.check.period:g} s ({self.check.key})",
+                self.recovery,
+            )
+        elif not self.is_due():
+            self.stop()
+            self.invocation = 0
+            self.start()
+        elif self.invocation and error is None:
+            self.stop()
+            late = f"has not answered healthcheck {self.check.key} in {self.check.duration:g} s"
+            self.on_failed(late, self.recovery)
+        elif self.invocation:
+            self.invocation = 0
+            self.confirm(error if error is not None else CsError.OK)
+        else:
+            self.invocation = self.host.dispatcher.register(self._on_event)
+            self.timer = self.host.dispatcher.call_later(self._on_event, self.check.duration)
+            self.host.registry.invoke(
+                AmfNotice.HEALTHCHECK, self.component.name, self.invocation, key=self.check.key
+            )

@@ -1,0 +1,46 @@
+"""Ring members whose amf.conf differs from the agreed one.
+
+The other nodes treat such a member as lost. It stops its services and sends `MismatchIdle`, after which they
+take them over. It ignores their messages, so it discards its table as in a restart.
+"""
+
+from __future__ import annotations
+
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.messages import MismatchIdle, Send
+
+
+class ConfigMismatch:
+    """Handles a configuration mismatch, on the mismatched node as well as on the others."""
+
+    def __init__(self, status: NodeStatus, send: Send, takeover: Takeover) -> None:
+        self._status = status
+        self._send = send
+        self._takeover = takeover
+        self._has_sent_idle = False
+
+    def on_new_ring(self) -> None:
+        """Allow this node to report again that it is idle."""
+        self._has_sent_idle = False
+
+    def on_agreement(self) -> None:
+        """Discard the table if this node is mismatched."""
+        table = self._status.table
+        if not self._status.participates:
+            table.reset()
+            table.retained, table.admin_time = frozenset(), 0
+
+    def send_idle(self) -> None:
+        """Report, once in each ring, that this mismatched node runs nothing."""
+        if not self._has_sent_idle:
+            self._has_sent_idle = True
+            self._send(MismatchIdle(self._status.ring_seq))
+
+    def on_idle(self, nodeid: int, message: MismatchIdle) -> bool:
+        """Release the services of a mismatched node. Return False if the message is outdated."""
+        if message.ring != self._status.ring_seq or nodeid not in self._status.table.mismatched:
+            return False
+        self._takeover.idle.add(nodeid)
+        self._takeover.release()
+        return True

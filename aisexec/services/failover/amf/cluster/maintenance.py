@@ -1,0 +1,72 @@
+"""The end of maintenance, and the persistence of administrative state.
+
+Services on a node in maintenance need no lease, so no other node may take them over. This lasts until the
+node itself sends `LeaseConfirmed`, as it may have been lost before the command to end maintenance reached it.
+"""
+
+from __future__ import annotations
+
+from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.messages import LOW_32_BITS, AdminState, LeaseConfirmed, Send
+from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, has_news, pack_admin_state
+from aisexec.totem.types import LOG_WARNING
+
+
+class Maintenance:
+    """Confirms this node's lease after maintenance, and keeps its administrative state file up to date."""
+
+    def __init__(self, context: Context, status: NodeStatus, send: Send) -> None:
+        self._context = context
+        self._status = status
+        self._send = send
+        self._confirmed: tuple[LeaseConfirmed, int] | None = None
+        """The latest confirmation that this node has sent, and its configuration digest at that time."""
+        self._persisted: object = None
+
+    def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
+        return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
+
+    def confirm_lease(self) -> None:
+        """Send `LeaseConfirmed` if the table still lacks it. The guard must be enforcing a lease."""
+        table, nodeid = self._status.table, self._status.nodeid
+        if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
+            confirmation = self._current_confirmation(nodeid), table.cluster.digest
+            if confirmation != self._confirmed:
+                self._confirmed = confirmation
+                self._send(confirmation[0])
+
+    def on_lease_confirmed(self, sender: int, message: LeaseConfirmed) -> None:
+        """Accept a node's own confirmation if neither the ring nor the administrative state has changed."""
+        if message == self._current_confirmation(sender) and sender in self._status.table.nodes:
+            self._status.table.nodes[sender].unleased = False
+
+    def send_newer_admin_state(self) -> None:
+        """Multicast this node's state file if it has news for the table, as after a restart or partition."""
+        content = self._context.machine.load(ADMIN_STATE_FILE)
+        if has_news(self._status.table, content):
+            self._send(AdminState(content))
+
+    @property
+    def _version(self) -> object:
+        """A value that changes whenever the state file may have to change."""
+        table = self._status.table
+        return table.admin_time, table.admin_stamps, table.unleased, table.cluster.digest
+
+    def persist(self) -> None:
+        """Write the administrative state and the unleased nodes to the state file."""
+        machine, self._persisted = self._context.machine, self._version
+        content = pack_admin_state(self._status.table, machine.load(ADMIN_STATE_FILE))
+        if problem := machine.store(ADMIN_STATE_FILE, content):
+            text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"
+            self._context.log(LOG_WARNING, text)
+
+    def persist_if_changed(self) -> None:
+        """Update the state file if the table has changed, unless the table has yet to get the file's news."""
+        table = self._status.table
+        # A table without services may know no node by name, and would erase the nodes' maintenance.
+        if table.cluster.units and table.admin_time and self._persisted != self._version:
+            self._persisted = self._version
+            content = self._context.machine.load(ADMIN_STATE_FILE)
+            if not has_news(table, content) and content != pack_admin_state(table):
+                self.persist()

@@ -1,0 +1,71 @@
+"""Finds out whether services may continue after a pause of the machine has let their lease expire.
+
+Meanwhile the guard keeps them frozen, or has stopped them (docs/internals/ledger.md, "Pauses").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aisexec.services.base.lease import RENEWAL, Lease
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.types import LOG_NOTICE
+
+
+class PauseRecovery:
+    """Waits for at most one lease after a pause. Calls `on_failed` if the services have to stop."""
+
+    def __init__(self, context: Context, ledger: Ledger, lease: Lease, on_failed: Callable[[], None]) -> None:
+        self._context = context
+        self._ledger = ledger
+        self._lease = lease
+        self._on_failed = on_failed
+        self._lineage = 0
+        """The ledger's lineage when the lease expired."""
+        self._deadline = 0.0
+        self._timer: Alarm | None = None
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while the guard's lease must not be extended, because that would thaw the services."""
+        return self._timer is not None
+
+    def begin(self) -> bool:
+        """Handle the lease's expiry. Return False if no recent pause explains it."""
+        if not self.is_waiting:
+            self._deadline = self._lease.resumed_at + self._ledger.lease
+            if self._context.now >= self._deadline:
+                return False
+            text = (
+                "The lease expired after a pause of this node; checking whether another node has taken over"
+            )
+            self._context.log(LOG_NOTICE, text)
+            self._lineage = self._ledger.memory.lineage
+            self._timer = self._context.call_later(0.0, self._check)
+        return True
+
+    def cancel(self) -> None:
+        """Stop waiting."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    @property
+    def _may_have_missed_term(self) -> bool:
+        return self._ledger.memory.lineage != self._lineage
+
+    def _check(self) -> None:
+        context, ledger, lease = self._context, self._ledger, self._lease
+        self._timer = None
+        may_act = lease.valid and (ledger.term is not None or not ledger.has_provider)
+        if self._may_have_missed_term or context.now >= self._deadline:
+            self._on_failed()
+        elif may_act and lease.seconds > 0:
+            context.log(LOG_NOTICE, "No other node has taken over during the pause; the lease is renewed")
+            lease.start()
+        else:
+            self._timer = context.call_later(RENEWAL, self._check)
+            if may_act:
+                lease.request_renewal()

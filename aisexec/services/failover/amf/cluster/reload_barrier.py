@@ -1,0 +1,71 @@
+"""The barrier that keeps the units added by a reload from starting too early.
+
+The table does not show what runs under other versions of amf.conf, and a new unit may be an old one under a
+new name. So new units wait until every member has sent `ReloadApplied`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Set
+
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.sync import MISMATCH_GRACE_TIME
+from aisexec.services.failover.amf.messages import ReloadApplied, Send
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+
+
+class ReloadBarrier:
+    """Sends this node's `ReloadApplied`, and collects those of the other members.
+
+    Calls `on_recheck` once after each reload, when the time for all nodes to load the file has passed.
+    """
+
+    def __init__(
+        self, status: NodeStatus, send: Send, local: LocalUnits, on_recheck: Callable[[], None]
+    ) -> None:
+        self._on_recheck = on_recheck
+        self._recheck: Alarm | None = None
+        self._status = status
+        self._send = send
+        self._local = local
+        self._awaited: set[int] = set()
+        self._must_send = False
+
+    def on_reload(self) -> None:
+        """Begin waiting for all members to apply the new amf.conf."""
+        self._awaited, self._must_send = set(self._status.table.present), True
+        if self._recheck is not None:
+            self._recheck.cancel()
+        self._recheck = self._local.host.context.call_later(2 * MISMATCH_GRACE_TIME, self._on_recheck)
+
+    def on_synchronised(self) -> None:
+        """Repeat the barrier in a new ring, whose members may differ or may have dropped earlier messages."""
+        if self._local.neighbours.new:
+            self.on_reload()
+        self._must_send = bool(self._status.table.cluster.units)
+
+    def send_if_due(self, is_unsure: Callable[[], bool]) -> None:
+        """Send `ReloadApplied` if it is pending and the table shows everything that runs on this node.
+
+        A step of a changed unit counts as unlisted, because the reload may have moved it into a new unit.
+        """
+        if self._must_send and not is_unsure() and self._local.runs_only(lambda unit: not unit.runs_outdated):
+            self._must_send = False
+            self._send(ReloadApplied())
+
+    def on_applied(self, nodeid: int) -> None:
+        """Record that a member has applied this node's amf.conf, and so runs no removed unit."""
+        self._status.table.leftovers.discard(nodeid)
+        self._awaited.discard(nodeid)
+
+    def release(self, lost: Set[int]) -> bool:
+        """Let the new units start if they may, and return True if there were any.
+
+        `lost` holds the nodes that may still run services. A mismatched node among them blocks the start.
+        """
+        new, local = self._local.neighbours.new, self._local
+        if not new or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:
+            return False
+        new.clear()
+        return True

@@ -1,0 +1,288 @@
+"""Keeps the records of current replicas, so that a stale one is never promoted (docs/internals/replicas.md).
+
+The primary's node changes the record. Every node reports which version its disk has, and whether it can be
+sure that no newer one exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, Send
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpack_attributes
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord, record_key
+from aisexec.services.failover.amf.table.state import Table, has_one_primary
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.voters import current_voters, voters
+
+POLL_INTERVAL_MIN: Final = 0.005
+POLL_INTERVAL_MAX: Final = 1.0
+"""Seconds between two tests of whether the record is on disk. At the longest, the write is repeated."""
+START_POLL_INTERVAL: Final = 0.05
+"""Seconds between two tests of whether the replica that is to be promoted has started."""
+
+
+class ReplicaKeeper:
+    """This node's part in keeping the records of all services that have one primary.
+
+    Calls `save` to have the attribute file written again, and `on_progress` when `may_continue` may have
+    changed.
+    """
+
+    def __init__(
+        self,
+        status: NodeStatus,
+        send: Send,
+        local: LocalUnits,
+        ledger: Ledger,
+        save: Callable[[], None],
+        on_progress: Callable[[], None],
+    ) -> None:
+        self._context = context = local.host.context
+        self._status = status
+        self._send = send
+        self._local = local
+        self._ledger = ledger
+        self._save = save
+        self._on_progress = on_progress
+        stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
+        self._remembered = {key.name for key in stored}
+        """The attributes of which this node's disk has every version that it has ever reported."""
+        self._certain: dict[str, int] = {}
+        """The services whose newest record this node has known, with the ledger's lineage at that time."""
+        self._on_disk: dict[str, int] = {}
+        """The version of each service's record on this node's disk."""
+        self._committed: dict[str, ReplicaRecord] = {}
+        """The latest record of each service that was seen on enough disks."""
+        self._proposed: dict[str, int] = {}
+        """The version that this node has sent last for each service."""
+        self._seen: dict[str, object] = {}
+        self._report: ReplicaReport | None = None
+        self._timer: Alarm | None = None
+        self._start_timer: Alarm | None = None
+        self._interval = POLL_INTERVAL_MIN
+        self.on_reload()
+
+    def on_reload(self) -> None:
+        """Repeat the messages in flight, which all nodes drop because of their digest."""
+        cluster = self._status.table.cluster
+        self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
+        self._report, self._proposed = None, {}
+        self._local.host.recorded_primaries.clear()
+
+    def on_new_ring(self) -> None:
+        """Start collecting reports again: a new member may bring a newer record."""
+        self._status.table.replica_reports.clear()
+        self.on_reload()
+        if not self._status.participates:
+            self._certain.clear()
+
+    def on_report(self, sender: int, report: ReplicaReport) -> None:
+        """Apply a member's report."""
+        table = self._status.table
+        if report.ring == self._status.ring_seq and sender in table.present:
+            table.replica_reports[sender] = report
+            for group in self._groups:
+                table.mark_group(group.number)
+
+    def on_data_loss_accepted(self, instance: int) -> None:
+        """Take the record that an operator has forced for the newest one."""
+        cluster = self._status.table.cluster
+        self._certain[cluster.groups[cluster.instances[instance].group].label] = self._ledger.memory.lineage
+        self._save()
+
+    @property
+    def may_continue(self) -> bool:
+        """False while a primary on this node has lost a replica that could still count as current."""
+        table = self._status.table
+        for group in filter(table.guards_replicas, self._groups):
+            if self._active_unit(group) is not None:
+                record, committed = table.replica_record(group), self._committed.get(group.label)
+                if committed is None or self._is_proposing(group):
+                    return False
+                if not record.current | committed.current <= _followers(table, group):
+                    return False
+        return True
+
+    @property
+    def may_be_fenced(self) -> bool:
+        """True while the absent one of two nodes may fence this one, and take over with what it knows."""
+        return self._status.table.retained is not None and self._ledger.is_fence_required_here
+
+    def update(self) -> None:
+        """Send the report and the changes of records that are due, and clear local replicas for promotion."""
+        status, table = self._status, self._status.table
+        if self._groups and status.synchronised and status.participates:
+            if table.all_have_ledger:
+                self._note_disk()
+                self._send_report()
+            else:
+                self._withdraw_records()
+            for group in self._groups:
+                self._update_group(group)
+        self._on_progress()
+
+    # What this node knows.
+
+    def _note_disk(self) -> None:
+        table = self._status.table
+        versions = {group.label: table.replica_record(group).version for group in self._groups}
+        if self._context.machine.is_synced(ATTRIBUTES_FILE):
+            self._on_disk, self._interval = versions, POLL_INTERVAL_MIN
+        elif versions != self._on_disk and (self._timer is None or not self._timer.pending):
+            self._timer = self._context.call_later(self._interval, self._poll)
+
+    def _poll(self) -> None:
+        self._timer = None
+        if self._interval == POLL_INTERVAL_MAX and not self._context.machine.is_synced(ATTRIBUTES_FILE):
+            self._save()  # the disk may have been full
+        self._interval = min(2 * self._interval, POLL_INTERVAL_MAX)
+        self.update()
+
+    def _send_report(self) -> None:
+        term = self._ledger.term
+        records = []
+        for group in self._groups:
+            name = record_key(group).name
+            is_certain = term is not None and self._is_certain(group, term.id.time)
+            if is_certain:
+                self._certain[group.label] = self._ledger.memory.lineage
+                self._remembered.add(name)
+            stored = self._on_disk.get(group.label, 0)
+            records.append(RecordStatus(group.number, stored, is_certain, name in self._remembered))
+        report = ReplicaReport(self._status.ring_seq, term.id.time if term else 0, tuple(records))
+        if report != self._report:
+            self._report = report
+            self._send(report)
+
+    def _is_certain(self, group: Group, term: int) -> bool:
+        """Return True if no absent node can have a newer record of this group than the members have."""
+        table = self._status.table
+        if self._may_peer_continue(group):
+            self._certain.pop(group.label, None)
+        if self._certain.get(group.label) == self._ledger.memory.lineage or self._is_primary(group):
+            return True
+        statuses = table.record_statuses(group)
+        if not statuses or table.replica_reports[self._status.nodeid].term != term:
+            return False
+        if table.is_record_certain(group) and not self._may_peer_continue(group):
+            return True
+        record = table.replica_record(group)
+        intact = {nodeid for nodeid, one in statuses.items() if one.remembers or not record.version}
+        is_complete = table.nodes_of(group) <= table.present
+        return is_complete or record.contenders <= intact or current_voters(self._context).covers(intact)
+
+    def _may_peer_continue(self, group: Group) -> bool:
+        """Return True if the primary is on the absent one of two nodes, which nothing keeps from writing."""
+        table, ledger = self._status.table, self._ledger
+        if ledger.may_be_replaced(Use.SERVICES) or ledger.is_fence_required_here:
+            return False
+        return any(
+            one.may_be_active and table.cluster.units[unit].nodeid not in table.present
+            for unit, one in table.assignments[group.instances[0]].items()
+        )
+
+    def _active_unit(self, group: Group) -> Unit | None:
+        """Return this node's unit if it is the only one that may be active, and is assigned to be."""
+        table, instance = self._status.table, group.instances[0]
+        for number, one in table.assignments[instance].items():
+            unit = table.cluster.units[number]
+            if unit.nodeid == self._status.nodeid and one.role is ACTIVE:
+                return None if table.conflicts(instance, number) else unit
+        return None
+
+    def _is_primary(self, group: Group) -> bool:
+        unit, table = self._active_unit(group), self._status.table
+        is_valid = self._local.host.mode is Mode.RUN
+        return is_valid and unit is not None and unit.number in table.actives(group.instances[0])
+
+    def _has_started_replica(self, group: Group) -> bool:
+        """Return True if the local replica runs. `running` also includes it while it starts or stops."""
+        units = (self._local.runners[n].unit for n in group.units if n in self._local.runners)
+        return any(one.replica and one.replica.name in one.running and one.subject is None for one in units)
+
+    def _poll_start(self) -> None:
+        self._start_timer = None
+        self.update()
+
+    def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
+        """Return True if the record is on this node's disk and on enough others for a later quorum to see."""
+        table, context = self._status.table, self._context
+        statuses = table.record_statuses(group)
+        stored = {nodeid for nodeid, one in statuses.items() if one.stored >= record.version}
+        if self._status.nodeid not in stored:
+            return False
+        if stored >= table.present:
+            return True
+        voter_set, diskless = voters(context), set(context.members) - context.aisexec_members
+        return voter_set.of(stored | diskless) + voter_set.device >= voter_set.needed
+
+    # Changing the record.
+
+    def _is_proposing(self, group: Group) -> bool:
+        return self._proposed.get(group.label, 0) > self._status.table.replica_record(group).version
+
+    def _update_group(self, group: Group) -> None:
+        table, host = self._status.table, self._local.host
+        is_recorded = table.guards_replicas(group) and self._advance(group)
+        (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
+        seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group)
+        if seen != self._seen.get(group.label):
+            self._seen[group.label] = seen
+            table.dirty_units.update(group.units)
+
+    def _advance(self, group: Group) -> bool:
+        """On the primary's node, send the next version of the record. Return True if none is needed."""
+        table, here = self._status.table, self._status.nodeid
+        record = table.replica_record(group)
+        if not self._is_committed(group, record):
+            return False
+        self._committed[group.label] = record
+        is_certain = self._certain.get(group.label) == self._ledger.memory.lineage
+        is_current = is_certain and table.data_state(group, here) is DataState.CURRENT
+        is_assigned = self._local.host.mode is Mode.RUN or self._status.is_leaving
+        may_act = is_assigned and table.may_assign and self._ledger.term is not None
+        if not may_act or self.may_be_fenced or self._is_proposing(group) or self._active_unit(group) is None:
+            return False
+        if not (is_current or self._is_primary(group)):
+            return False
+        if record.primary != here and not self._has_started_replica(group):
+            # If the start fails, the other replicas must still count as current.
+            if self._start_timer is None or not self._start_timer.pending:
+                self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
+            return False
+        advanced = record.advanced(here, _followers(table, group))
+        if advanced != record:
+            self._proposed[group.label] = advanced.version
+            self._send(RestoreAttribute(*record_key(group), advanced.text, advanced.version))
+        return advanced == record
+
+    def _withdraw_records(self) -> None:
+        """Delete the records while a member has no ledger, and so promotes without updating them."""
+        table = self._status.table
+        for group in self._groups:
+            if self._ledger.term is not None:
+                self._certain[group.label] = self._ledger.memory.lineage
+            key = record_key(group)
+            if table.attributes.value(key) is not None and not self._is_proposing(group):
+                self._proposed[group.label] = version = table.replica_record(group).version + 1
+                self._send(RestoreAttribute(*key, None, version))
+
+
+def _followers(table: Table, group: Group) -> set[int]:
+    """Return the members that have the primary, or a running replica that its agent has not barred."""
+    found = set()
+    for number, one in table.assignments[group.instances[0]].items():
+        unit = table.cluster.units[number]
+        follows = one.role is STANDBY and one.done and not table.is_barred_by_agent(unit)
+        if unit.nodeid in table.present and (one.role is ACTIVE or follows):
+            found.add(unit.nodeid)
+    return found

@@ -1,0 +1,47 @@
+"""What this node does about services that it cannot stop: it asks to be fenced, or lets itself be reset."""
+
+from __future__ import annotations
+
+from aisexec.services.base.programs import Clean, ProgramEvent, StopFailed
+from aisexec.services.corosync.watchdog.engine import Condition, Wd
+from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.totem.types import LOG_ERR
+
+
+class SelfFencing:
+    """Tells the ledger of failed stops and of the watchdog, and tells the watchdog when it may be fed."""
+
+    def __init__(
+        self, status: NodeStatus, local: LocalUnits, takeover: Takeover, lease: ServiceLease, watchdog: Wd
+    ) -> None:
+        self._status = status
+        self._local = local
+        self._takeover = takeover
+        self._lease = lease.lease
+        self._has_guard_failed = False
+        watchdog.condition = Condition(self._objection, self._is_harmless, takeover.ledger.set_reset_time)
+
+    def after_guard_event(self, event: ProgramEvent) -> None:
+        """Tell the ledger whether a stop has failed and has not succeeded since."""
+        if isinstance(event, StopFailed) and not self._has_guard_failed:
+            text = f"The guard cannot stop all services, and keeps trying: {event.problem}"
+            self._local.host.context.log(LOG_ERR, text)
+        if isinstance(event, StopFailed | Clean):
+            self._has_guard_failed = isinstance(event, StopFailed)
+        is_failing = self._has_guard_failed or bool(self._local.neighbours.unstoppable)
+        self._takeover.ledger.report_failed_stop(is_failing)
+
+    def _is_harmless(self) -> bool:
+        """Return True if nothing runs here that another node may take over."""
+        return self._local.is_known and not (self._local.is_busy and self._takeover.may_be_replaced)
+
+    def _objection(self) -> str:
+        """Return why the watchdog must not be fed, or an empty string."""
+        if self._takeover.ledger.must_reset:
+            return "a service cannot be stopped"
+        if self._is_harmless() or (self._status.is_guard_ready and self._lease.seconds > 0):
+            return ""
+        return "the lease has expired, and services are still running"

@@ -1,0 +1,152 @@
+"""The lease under which this node's services run. The guard stops them when it expires."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.services.base.lease import RENEWAL, Lease
+from aisexec.services.failover.amf.cluster.pause_recovery import PauseRecovery
+from aisexec.services.failover.amf.cluster.readoption import Readoption
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.messages import RenewLease, Send
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, is_in_maintenance_by_file
+from aisexec.services.ledger.messages import Use
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
+"""The seconds added to the guard's lease while no other node may take over this node's services."""
+
+_MOMENT: Final = 0.001
+
+
+class ServiceLease:
+    """Renews the lease while this node has work, and passes its end to the guard.
+
+    Calls `on_expired` if the lease has run out and other nodes may take over.
+    """
+
+    def __init__(
+        self,
+        status: NodeStatus,
+        send: Send,
+        local: LocalUnits,
+        takeover: Takeover,
+        readoption: Readoption,
+        on_expired: Callable[[], None],
+    ) -> None:
+        self._context = local.host.context
+        self._status = status
+        self._local = local
+        self._takeover = takeover
+        self._readoption = readoption
+        self._on_expired = on_expired
+        self.lease = Lease(
+            self._context,
+            lambda: takeover.ledger.lease,
+            lambda: local.is_busy or self._has_work,
+            lambda serial: send(RenewLease(serial)),
+            self._on_lease_over,
+            self._extend_guard_lease,
+        )
+        self._guard_lease_end = 0.0
+        self.is_unlimited = False
+        """True if the last lease that this daemon has given the guard has no end."""
+        self._inherited_end: float | None = None
+        """The latest end of the lease that an earlier daemon has given the guard."""
+        self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
+
+    @property
+    def _has_work(self) -> bool:
+        return self._local.host.mode is Mode.RUN and self._local.has_work
+
+    @property
+    def _keeps_inherited_work(self) -> bool:
+        """True if the table shows the units that an earlier daemon has left, and the ledger lets them stay.
+
+        Re-adoption ends only with `Go`, which may wait for another member for longer than a lease.
+        """
+        readoption, local = self._readoption, self._local
+        if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
+            return False
+        return self.lease.valid and self.lease.seconds > 0 and local.is_busy and not readoption.has_unlisted
+
+    @property
+    def _may_wait_after_pause(self) -> bool:
+        """False with a watchdog, which would reset a node that waits, and which lets time replace a fence."""
+        return self._local.is_busy and not (self._readoption.is_pending or self._takeover.ledger.has_watchdog)
+
+    def start_if_needed(self) -> None:
+        """Start renewing the lease if this node has been assigned work, or may keep what it has."""
+        if not self.lease.is_running and (self._has_work or self._keeps_inherited_work):
+            self.lease.start()
+        if self._readoption.is_pending and self._inherited_end is None:
+            self._inherited_end = self._context.now + self._takeover.ledger.lease
+            self._limit_inherited_lease()
+
+    def _limit_inherited_lease(self) -> None:
+        """End an earlier daemon's lease in time: it may be unlimited for a reason that no longer holds.
+
+        The guard does not tell when its lease ends, so sending it a later time than now could extend it.
+        """
+        context, status, ledger = self._context, self._status, self._takeover.ledger
+        assert self._inherited_end is not None
+        if self._guard_lease_end or not self._local.is_busy:
+            return
+        stored = context.machine.load(ADMIN_STATE_FILE)
+        in_maintenance = is_in_maintenance_by_file(status.table, stored, status.nodeid)
+        if ledger.may_inherit_unlimited_lease(in_maintenance=in_maintenance):
+            self._inherited_end = context.now + max(ledger.lease, RENEWAL)
+        if (left := self._inherited_end - context.now) > _MOMENT:
+            context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
+        else:
+            context.machine.programs.lease(context.now)
+
+    def update_maintenance(self) -> None:
+        """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
+        status, before = self._status, self._status.in_maintenance
+        if self._readoption.is_pending and not status.is_ready:
+            return  # the guard keeps the earlier daemon's lease until the table shows what runs here
+        ledger, is_wanted = self._takeover.ledger, status.table.is_in_maintenance(status.nodeid)
+        if is_wanted and status.participates:  # a mismatched node would not hear that maintenance has ended
+            ledger.want_unleased(True)
+        status.in_maintenance = is_wanted and (ledger.is_unleased or not ledger.may_be_replaced(Use.SERVICES))
+        may_act = status.synchronised and (ledger.term is not None or not ledger.has_provider)
+        if before and not status.in_maintenance and may_act:
+            self.lease.restart()  # the `Go` that would renew it may not have arrived yet
+        if self._readoption.is_pending:
+            if status.in_maintenance is not before:
+                self._extend_guard_lease(self._context.rotation_began_at + self._takeover.ledger.lease)
+        elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
+            self.lease.start()  # it expired while it was not needed
+        if self._guard_lease_end and not self._readoption.is_pending:
+            self._extend_guard_lease(self._guard_lease_end)
+
+    def _extend_guard_lease(self, until: float) -> None:
+        if self.pause_recovery.is_waiting:
+            return
+        ledger = self._takeover.ledger
+        grace = ledger.lease if self._may_wait_after_pause else 0.0
+        self._context.machine.programs.allow_pause(grace, is_fenced=ledger.is_off_before_takeover)
+        self._guard_lease_end = until
+        self.is_unlimited = not self._takeover.may_be_replaced
+        extra = UNLIMITED_LEASE if self.is_unlimited else 0.0
+        self._context.machine.programs.lease(until + extra, outlives=self._takeover.services_survive_daemon)
+
+    def _on_lease_over(self) -> None:
+        if not self._takeover.may_be_replaced:
+            text = "Lost contact with the other nodes; services keep running, because no node can take over"
+            self._context.log(LOG_NOTICE, text)
+        elif not (self._may_wait_after_pause and self.pause_recovery.begin()):
+            self._stop_services()
+
+    def _stop_services(self) -> None:
+        self.pause_recovery.cancel()
+        self._context.machine.programs.allow_pause(0.0)
+        seconds = self._takeover.ledger.lease
+        text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
+        self._context.log(LOG_WARNING, text)
+        self._on_expired()

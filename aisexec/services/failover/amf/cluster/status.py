@@ -1,0 +1,96 @@
+"""The state of this node that all parts of the coordination layer read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
+
+from aisexec.services.failover.amf.table.state import Table
+
+
+class Lifecycle(Enum):
+    """The daemon's progress from startup to shutdown, as far as AMF is concerned."""
+
+    STARTING = auto()
+    """The guard has not yet reported what runs on this node."""
+    STARTING_STOP_DEFERRED = auto()
+    """The daemon was told to stop while STARTING. No other node counts on this one."""
+    STARTING_LEAVING = auto()
+    """The daemon was told to stop while STARTING, and other nodes count on this one."""
+    RUNNING = auto()
+    LEAVING = auto()
+    """The services are being stopped, after which the node sends `NodeLeaving`."""
+    LEFT = auto()
+    """`NodeLeaving` has been delivered."""
+
+
+class LifecycleEvent(Enum):
+    """An input to the `Lifecycle` state machine."""
+
+    GUARD_READY = auto()
+    STOP_WHILE_IDLE = auto()
+    STOP_WHILE_COUNTED_ON = auto()
+    LEAVE_DELIVERED = auto()
+
+
+_STARTING: Final = (Lifecycle.STARTING, Lifecycle.STARTING_STOP_DEFERRED, Lifecycle.STARTING_LEAVING)
+
+_TRANSITIONS: Final[Mapping[tuple[Lifecycle, LifecycleEvent], Lifecycle]] = {
+    **{(state, LifecycleEvent.GUARD_READY): Lifecycle.RUNNING for state in _STARTING},
+    **{(state, LifecycleEvent.STOP_WHILE_IDLE): Lifecycle.STARTING_STOP_DEFERRED for state in _STARTING},
+    **{(state, LifecycleEvent.STOP_WHILE_COUNTED_ON): Lifecycle.STARTING_LEAVING for state in _STARTING},
+    (Lifecycle.RUNNING, LifecycleEvent.STOP_WHILE_IDLE): Lifecycle.LEAVING,
+    (Lifecycle.RUNNING, LifecycleEvent.STOP_WHILE_COUNTED_ON): Lifecycle.LEAVING,
+    (Lifecycle.LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
+}
+"""Any other event leaves the state unchanged, such as a second stop request or a restart of the guard."""
+
+
+@dataclass(slots=True)
+class NodeStatus:
+    """The current table, and this node's state in the current ring."""
+
+    nodeid: int
+    table: Table
+    """The replicated table. A reload replaces it, so other objects must not keep a reference."""
+    ring_seq: int = 0
+    synchronised: bool = False
+    """True from the end of synchronisation until the next membership change."""
+    participates: bool = True
+    """False while this node's amf.conf differs from the one that the ring has agreed on."""
+    in_maintenance: bool = False
+    """True if this node is in maintenance and every node that could take over knows it."""
+    lifecycle: Lifecycle = Lifecycle.STARTING
+    awaited: set[int] = field(default_factory=set)
+    """The members whose sure hello is outstanding. Nothing is assigned until there are none."""
+
+    def advance(self, event: LifecycleEvent) -> None:
+        """Apply an event to the lifecycle."""
+        self.lifecycle = _TRANSITIONS.get((self.lifecycle, event), self.lifecycle)
+
+    @property
+    def is_guard_ready(self) -> bool:
+        """True once the guard has reported what runs here and accepts requests."""
+        return self.lifecycle not in _STARTING
+
+    @property
+    def is_leaving(self) -> bool:
+        """True if this node is stopping its services in order to shut down, or has done so."""
+        return self.lifecycle in (Lifecycle.STARTING_LEAVING, Lifecycle.LEAVING, Lifecycle.LEFT)
+
+    @property
+    def is_coordinator(self) -> bool:
+        """True on the participating member with the lowest node id."""
+        return self.nodeid == self.table.coordinator
+
+    @property
+    def has_units(self) -> bool:
+        """True if amf.conf places a unit on this node, or lets components register on any node."""
+        return self.nodeid in self.table.nodes or self.table.cluster.any_node
+
+    @property
+    def is_ready(self) -> bool:
+        """True if the table covers everything that runs on this node."""
+        return self.nodeid in self.table.nodes and self.table.nodes[self.nodeid].ready

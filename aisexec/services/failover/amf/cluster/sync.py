@@ -1,0 +1,191 @@
+"""The state exchange after a membership change, which decides whose table and whose amf.conf apply."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator, Mapping, Sequence, Set
+from typing import Final, NamedTuple
+
+from aisexec import icmap
+from aisexec.config.types.cluster import NOTHING
+from aisexec.services.base.exchange import Exchange, Origin, State, Version
+from aisexec.services.base.messages import exec_id
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.corosync.cmap.runtime_keys import FORCE_GATHER
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.codec import Function, pack_entry, snapshot, unpack_entries
+from aisexec.services.failover.amf.messages import SERVICE, SnapshotEntry
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+MISMATCH_GRACE_TIME: Final = 1.0
+"""Seconds that nodes get to load the same amf.conf before a new ring is formed to compare their files."""
+
+
+class Agreement(NamedTuple):
+    """The outcome of a state exchange."""
+
+    winner: Version[SnapshotEntry] | None
+    """The version of the table that all nodes adopt."""
+    merged: bool
+    """True if the members arrived with different versions of the table."""
+    present: frozenset[int]
+    """The members that have the winner's amf.conf."""
+    participates: bool
+    """True if this node has the winner's amf.conf."""
+
+
+class TableSync:
+    """Exchanges table snapshots during synchronisation, and notices when configurations diverge later."""
+
+    def __init__(self, context: Context, status: NodeStatus) -> None:
+        self._context = context
+        self._status = status
+        self.quorate_ring = 0
+        """The sequence number of the newest quorate ring that this node knows of."""
+        self._compare_timer: Alarm | None = None
+        self._origin = Origin(0, context.nodeid)
+        self._has_diverged = False
+        self._unconfirmed: set[int] = set()
+        """The members that have sent nothing under the amf.conf that this node loaded last."""
+        self._delivered = 0
+        """The number of messages delivered since synchronisation, whatever their digest."""
+        self._reloads = 0
+        """A checksum of the reloads since synchronisation and of their positions among the messages."""
+        self._ring = 0
+        self._trans: Sequence[int] | None = None
+        """The members that come from this node's old ring, or None if no exchange is in progress."""
+        self._exchange = self._new_exchange(0, self._origin)
+
+    @property
+    def _digest(self) -> int:
+        return self._status.table.cluster.digest
+
+    def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[SnapshotEntry]:
+        def entries() -> Iterator[bytes]:
+            return map(pack_entry, snapshot(self._status.table))
+
+        self._sent_digest = self._digest
+        state = State(ring_seq, self.quorate_ring, self._digest, origin)
+        ident = exec_id(SERVICE, Function.STATE)
+        return Exchange(self._context.nodeid, ident, state, entries, unpack_entries)
+
+    # During synchronisation.
+
+    def start(self, ring_seq: int, trans: Sequence[int]) -> None:
+        """Begin the exchange of a new ring. `trans` lists the members that come from this node's old ring."""
+        self._ring, self._trans = ring_seq, trans
+        self.restart_if_running()
+
+    def restart_if_running(self) -> None:
+        """Announce the current table. The definitions service may replace it before AMF's turn comes."""
+        trans, here = self._trans, self._context.nodeid
+        if trans is None:
+            return
+        origin = Origin(0, here)
+        if self._origin.ring_seq:  # nodes that have reloaded differently hold different tables
+            origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
+        self._exchange = self._new_exchange(self._ring, origin)
+
+    def send_state(self) -> bool:
+        """Send the next part of this node's state. Return True when everything has been sent."""
+        return self._exchange.send_next(self._context.members_with(SERVICE), self._context.multicast)
+
+    def on_state(self, nodeid: int, message: bytes) -> None:
+        """Receive a part of a member's state."""
+        self._exchange.on_state(nodeid, message)
+
+    def agree(self, current: Set[int]) -> Agreement:
+        """Choose the winning table and amf.conf, and record in the table which members have another file."""
+        self._exchange.prefer(current)
+        digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
+        versions = self._exchange.versions()
+        candidates = self._candidates(versions, digests)
+        winner = min(candidates, key=lambda version: _precedence(version, digests), default=None)
+        agreed = digests[min(winner.members)] if winner is not None else self._digest
+        present = frozenset(one for one in self._context.members_with(SERVICE) if digests.get(one) == agreed)
+        self._record_mismatches(digests, agreed)
+        return Agreement(winner, len(versions) > 1, present, self._digest == agreed)
+
+    def _candidates(
+        self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
+    ) -> Sequence[Version[SnapshotEntry]]:
+        """Return the versions that may win. A table without services never outvotes one that has them.
+
+        The definitions service has already applied any removal of all services.
+        """
+        return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
+
+    def finish(self) -> None:
+        """End the exchange. A participating node now has the same table as the rest of the ring."""
+        status = self._status
+        self.quorate_ring = self._exchange.quorate_ring if status.participates else 0
+        self._delivered = self._reloads = 0
+        self._trans = None
+        self._has_diverged, self._unconfirmed = False, set()
+        if self._sent_digest != self._digest:  # a reload happened during the exchange
+            self.request_comparison()
+        self._origin = Origin(status.ring_seq, 0) if status.participates else Origin(0, status.nodeid)
+
+    def _record_mismatches(self, digests: Mapping[int, int], agreed: int) -> None:
+        table, names = self._status.table, self._context.options.names
+        others = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
+        before, table.mismatched = table.mismatched, others
+        if others and others != before:
+            differing, agreeing = (
+                " ".join(names.get(nodeid, str(nodeid)) for nodeid in sorted(some))
+                for some in (others, digests.keys() - others)
+            )
+            text = f"amf.conf on {differing} differs from that on {agreeing}"
+            self._context.log(LOG_WARNING, f"{text}; no services run on {differing} until the files match")
+
+    # Between synchronisations.
+
+    @property
+    def is_consistent(self) -> bool:
+        """True if all members are known to apply the same messages. Otherwise two could run one service."""
+        return not (self._has_diverged or self._unconfirmed)
+
+    def on_reload(self) -> None:
+        """Record a reload. Nodes that load a file at different positions have dropped different messages."""
+        self._reloads = zlib.crc32(f"{self._delivered} {self._digest}".encode(), self._reloads)
+        self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}
+
+    def on_delivered(self, nodeid: int, digest: int) -> bool:
+        """Count a delivered message, and return True if its sender has this node's amf.conf."""
+        self._delivered += 1
+        if digest != self._digest:
+            return False
+        self._unconfirmed.discard(nodeid)
+        return True
+
+    def request_comparison(self) -> None:
+        """Force a new ring soon, because the members' files differ or have differed since the last one."""
+        self._has_diverged = True
+        if self._compare_timer is None:
+            self._compare_timer = self._context.call_later(MISMATCH_GRACE_TIME, self._on_grace_time_over)
+
+    @property
+    def is_comparison_pending(self) -> bool:
+        """True if this node may be about to force a new ring."""
+        return self._compare_timer is not None
+
+    def _on_grace_time_over(self) -> None:
+        # If another node has just forced a ring, wait: forcing one during GATHER would drop all members.
+        if self._context.is_up_to_date:
+            self._force_new_ring()
+        else:
+            self._compare_timer = self._context.call_later(MISMATCH_GRACE_TIME, self._force_new_ring)
+
+    def _force_new_ring(self) -> None:
+        self._compare_timer = None
+        if self._has_diverged:
+            self._context.log(LOG_NOTICE, "amf.conf has changed on some nodes; forming a new ring to compare")
+            self._context.map.set(FORCE_GATHER, icmap.text("yes"))
+
+
+def _precedence(version: Version[SnapshotEntry], digests: Mapping[int, int]) -> tuple[int, int, int, int]:
+    """Return a sort key that prefers the newest quorate ring, the commonest amf.conf, then more members."""
+    lowest = min(version.members)
+    same_file = sum(digest == digests[lowest] for digest in digests.values())
+    return -version.quorate_ring, -same_file, -len(version.members), lowest

@@ -1,0 +1,482 @@
+"""The wire format of AMF's messages and table snapshots.
+
+All messages except STATE share one header with four general-purpose fields, and several message types share a
+function number. This module is the only one that knows which field carries what.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import IntEnum
+from typing import Annotated, Any, Final, NamedTuple
+
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.failover.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
+from aisexec.services.failover.amf.messages import (
+    AGENT_OPERATIONS,
+    SERVICE,
+    AdminCommand,
+    AdminState,
+    AgentNotified,
+    AmfMessage,
+    AssignmentDone,
+    ComponentPresence,
+    Continue,
+    DaemonRestarting,
+    EnterPhase,
+    EntryKind,
+    ErrorCleared,
+    ErrorReported,
+    FailbackDue,
+    Fitness,
+    FitnessReport,
+    Go,
+    Hello,
+    LeaseConfirmed,
+    MismatchIdle,
+    NodeIdle,
+    NodeLeaving,
+    NodeRunning,
+    NotifyAgents,
+    OrphansStopped,
+    RecordStatus,
+    ReleaseNode,
+    ReleaseUnit,
+    ReloadApplied,
+    RenewLease,
+    ReplicaReport,
+    RestoreAttribute,
+    RunningUnit,
+    SetAttribute,
+    Shortfall,
+    SnapshotEntry,
+    StepPending,
+    TroubleReport,
+    UnitFailed,
+    UnitPresence,
+)
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.attributes import Attribute, AttributeKey
+from aisexec.services.failover.amf.table.records import (
+    Assignment,
+    Failback,
+    HistoryEvent,
+    NodeState,
+    Phase,
+    UnitState,
+)
+from aisexec.services.failover.amf.table.stamps import Setting, Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
+from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation, Presence
+
+
+class Function(IntEnum):
+    """The function numbers in the executive message header."""
+
+    GO = 0
+    RENEW = 1
+    ABANDON = 2
+    CLEAN = 3
+    BEGIN = 4
+    DONE = 5
+    PRESENCE = 6
+    FAILED = 7
+    CONTINUE = 8
+    ADMIN = 9
+    GONE = 10
+    ERROR = 11
+    ORDERS = 12
+    STATE = 13
+    ATTRIBUTE = 14
+    NOTIFY = 15
+    NOTIFIED = 16
+    HOLDS = 17
+    RETURNS = 18
+
+
+class AmfOp(NamedTuple):
+    """The header of every message except STATE. A payload may follow it."""
+
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    time: I64
+    """The sender's clock, in nanoseconds since 1970."""
+    digest: U64
+    """The digest of the sender's amf.conf."""
+    number: U64
+    detail: U32
+    unit: U32
+    instance: U32
+
+
+class AmfEntry(NamedTuple):
+    """The header of a snapshot entry, followed by `text_size` bytes of text."""
+
+    number: U64
+    since: I64
+    unit: U32
+    instance: U32
+    text_size: U16
+    kind: U8
+    detail: U8
+    flags: U8
+
+
+AMF_OP = Layout(AmfOp, align=0)
+AMF_ENTRY = Layout(AmfEntry, align=0)
+
+# Values of `detail` in CONTINUE.
+_HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2, 3, 4, 5
+_REPLICA_REPORT = 24
+# The payload of a replica report: the term, and then one entry for each group.
+_TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
+_FITNESS, _TROUBLE = 16, 40
+# Flags of a hello, in `unit`.
+_UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
+# Capability flags that all supported releases set. They are part of the wire format.
+_HELLO_CAPABILITIES, _TRACKS_CONFLICTS = 1 | 16 | 32, 1
+# Values and flags of `detail` in CLEAN, FAILED and ATTRIBUTE.
+_LEAVING = 1
+_AUTO_REPAIR, _NODE_FAILED = 1, 2
+_PERSISTENT, _DELETED, _IF_NEWER = 1, 2, 4
+# Flags of the snapshot entries ASSIGNMENT and NODE.
+_DONE, _MAY_BE_ACTIVE = 1, 2
+_READY, _UNLEASED = 1, 2
+# The parts of `number` in the snapshot entry UNIT.
+_FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
+# Values of `flags` in the CLUSTER entries that carry stamps.
+_STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
+
+
+class _Fields(NamedTuple):
+    function: Function
+    number: int = 0
+    detail: int = 0
+    unit: int = 0
+    instance: int = 0
+    payload: bytes = b""
+
+
+_ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
+    Go: lambda m: _Fields(Function.GO, m.ring, m.claim),
+    EnterPhase: lambda m: _Fields(Function.BEGIN, detail=m.phase),
+    ReleaseNode: lambda m: _Fields(Function.ABANDON, m.ring, m.nodeid),
+    ReleaseUnit: lambda m: _Fields(Function.ABANDON, m.ring, unit=m.unit),
+    Continue: lambda m: _Fields(Function.CONTINUE),
+    Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, _HELLO, _hello_flags(m), m.ring),
+    LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
+    MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
+    ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
+    ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
+    FitnessReport: lambda m: _Fields(
+        Function.CONTINUE, m.fitness.weight, _FITNESS, m.unit, m.fitness.shortfall,
+        _pack_text(m.fitness.reason),
+    ),
+    TroubleReport: lambda m: _Fields(
+        Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, payload=_pack_text(m.reason)
+    ),
+    NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
+    NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
+    NodeRunning: lambda m: _Fields(Function.HOLDS, m.ring, _TRACKS_CONFLICTS, payload=_pack_units(m.units)),
+    DaemonRestarting: lambda m: _Fields(Function.RETURNS),
+    RenewLease: lambda m: _Fields(Function.RENEW, m.serial),
+    OrphansStopped: lambda m: _Fields(Function.GONE, instance=m.instance),
+    AssignmentDone: lambda m: _Fields(Function.DONE, m.serial, 0, m.unit, m.instance),
+    StepPending: lambda m: _Fields(Function.DONE, 0, m.component << 1 | m.stopping, m.unit, m.instance),
+    UnitPresence: lambda m: _Fields(Function.PRESENCE, 0, m.presence, m.unit, 0, _pack_text(m.note)),
+    ComponentPresence: lambda m: _Fields(
+        Function.PRESENCE,
+        detail=Presence.INSTANTIATED if m.registered else Presence.UNINSTANTIATED,
+        unit=m.unit,
+        instance=m.component + 1,
+    ),
+    UnitFailed: lambda m: _Fields(
+        Function.FAILED,
+        number=m.serial,
+        detail=_AUTO_REPAIR * m.auto_repair | _NODE_FAILED * m.node_failed,
+        unit=m.unit,
+        payload=_pack_text(m.reason),
+    ),
+    ErrorReported: lambda m: _Fields(
+        Function.ERROR, 0, m.recovery, m.unit, m.component, _pack_text(m.reason)
+    ),
+    ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
+    FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=_FAILBACK_DUE, unit=m.unit),
+    AdminCommand: lambda m: _Fields(
+        Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
+    ),
+    AdminState: lambda m: _Fields(Function.ORDERS, payload=m.content),
+    SetAttribute: lambda m: _attribute_fields(m, m.request, 0),
+    RestoreAttribute: lambda m: _attribute_fields(m, m.time, _IF_NEWER),
+    NotifyAgents: lambda m: _Fields(
+        Function.NOTIFY, m.request, AGENT_OPERATIONS.index(m.operation), m.unit, m.after
+    ),
+    AgentNotified: lambda m: _Fields(Function.NOTIFIED, m.request, unit=m.unit),
+}
+
+
+def encode(message: AmfMessage, time: int, digest: int) -> bytes:
+    """Return the bytes of a message, stamped with the sender's clock and configuration digest."""
+    function, number, detail, unit, instance, payload = _ENCODERS[type(message)](message)
+    header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(payload))
+    return AMF_OP.pack(AmfOp(header, time, digest, number, detail, unit, instance)) + payload
+
+
+def decode_stamp(data: bytes) -> tuple[int, int]:
+    """Return the sender's clock and configuration digest from an encoded message."""
+    op = AMF_OP.unpack(data)
+    return op.time, op.digest
+
+
+def decode(function: Function, data: bytes) -> AmfMessage:
+    """Return the message in `data`. Raise AnomalyError if a field has an impossible value."""
+    try:
+        return _DECODERS[function](AMF_OP.unpack(data), data[AMF_OP.size :])
+    except ValueError as error:
+        raise AnomalyError(f"{function.name}: {error}") from None
+
+
+def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
+    if op.detail == _HELLO:
+        return Hello(op.instance, *(bool(op.unit & flag) for flag in (_UNSURE, _NEEDS_LEASE, _DOUBTS)))
+    if op.detail == _LEASE_CONFIRMED:
+        return LeaseConfirmed(op.number, op.unit, op.instance)
+    if op.detail == _REPLICA_REPORT:
+        return _unpack_report(op.number, payload)
+    if op.detail == _FITNESS:
+        return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
+    if op.detail == _TROUBLE:
+        return TroubleReport(op.unit, _unpack_text(payload), bool(op.number))
+    if op.detail == _MISMATCH_IDLE:
+        return MismatchIdle(op.number)
+    if op.detail == _FAILBACK_DUE:
+        return FailbackDue(op.unit)
+    return ReloadApplied() if op.detail == _RELOAD_APPLIED else Continue()
+
+
+def _decode_clean(op: AmfOp, payload: bytes) -> AmfMessage:
+    return (NodeLeaving if op.detail == _LEAVING else NodeIdle)(op.number, _unpack_text(payload))
+
+
+def _decode_done(op: AmfOp, payload: bytes) -> AmfMessage:
+    if op.number:  # assignment serials start at 1
+        return AssignmentDone(op.unit, op.instance, op.number)
+    return StepPending(op.unit, op.instance, op.detail >> 1, bool(op.detail & 1))
+
+
+def _decode_presence(op: AmfOp, payload: bytes) -> AmfMessage:
+    presence = Presence(op.detail)
+    if op.instance:
+        return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED)
+    return UnitPresence(op.unit, presence, _unpack_text(payload))
+
+
+def _decode_error(op: AmfOp, payload: bytes) -> AmfMessage:
+    if op.detail:
+        return ErrorReported(op.unit, op.instance, op.detail, _unpack_text(payload))
+    return ErrorCleared(op.unit, op.instance)
+
+
+def _decode_attribute(op: AmfOp, payload: bytes) -> AmfMessage:
+    name, _, value = payload.decode("utf-8", "replace").partition("\0")
+    kind = RestoreAttribute if op.detail & _IF_NEWER else SetAttribute
+    persistent, deleted = bool(op.detail & _PERSISTENT), op.detail & _DELETED
+    return kind(op.unit, name, persistent, None if deleted else value, op.number)
+
+
+def _decode_notify(op: AmfOp, payload: bytes) -> AmfMessage:
+    if op.detail >= len(AGENT_OPERATIONS):
+        return Continue()
+    return NotifyAgents(op.unit, AGENT_OPERATIONS[op.detail], bool(op.instance), op.number)
+
+
+_DECODERS: Final[Mapping[Function, Callable[[AmfOp, bytes], AmfMessage]]] = {
+    Function.GO: lambda op, _: Go(op.number, op.detail),
+    Function.RENEW: lambda op, _: RenewLease(op.number),
+    Function.ABANDON: lambda op, _: (
+        ReleaseNode(op.number, op.detail) if op.detail else ReleaseUnit(op.number, op.unit)
+    ),
+    Function.CLEAN: _decode_clean,
+    Function.BEGIN: lambda op, _: EnterPhase(op.detail),
+    Function.DONE: _decode_done,
+    Function.PRESENCE: _decode_presence,
+    Function.FAILED: lambda op, text: UnitFailed(
+        op.unit, op.number, _unpack_text(text), bool(op.detail & _AUTO_REPAIR), bool(op.detail & _NODE_FAILED)
+    ),
+    Function.CONTINUE: _decode_continue,
+    Function.ADMIN: lambda op, _: AdminCommand(
+        Operation(op.detail), EntityRef(Entity(op.instance), op.unit), op.number
+    ),
+    Function.GONE: lambda op, _: OrphansStopped(op.instance),
+    Function.ERROR: _decode_error,
+    Function.ORDERS: lambda _, payload: AdminState(payload),
+    Function.ATTRIBUTE: _decode_attribute,
+    Function.NOTIFY: _decode_notify,
+    Function.NOTIFIED: lambda op, _: AgentNotified(op.unit, op.number),
+    Function.HOLDS: lambda op, payload: NodeRunning(op.number, _unpack_units(payload)),
+    Function.RETURNS: lambda op, _: DaemonRestarting(),
+}
+
+
+def _hello_flags(hello: Hello) -> int:
+    flags = _UNSURE * hello.unsure | _NEEDS_LEASE * hello.needs_lease | _DOUBTS * hello.doubts
+    return _HELLO_CAPABILITIES | flags
+
+
+def _attribute_fields(message: SetAttribute | RestoreAttribute, number: int, flags: int) -> _Fields:
+    flags |= _PERSISTENT * message.persistent | _DELETED * (message.value is None)
+    payload = f"{message.name}\0{message.value or ''}".encode("utf-8", "replace")
+    return _Fields(Function.ATTRIBUTE, number, flags, message.nodeid, payload=payload)
+
+
+def _pack_text(text: str, limit: int = TEXT_MAX) -> bytes:
+    return text.encode("utf-8", "backslashreplace")[:limit]
+
+
+def _unpack_text(payload: bytes) -> str:
+    return payload[:TEXT_MAX].decode("utf-8", "replace")
+
+
+def _pack_report(report: ReplicaReport) -> bytes:
+    return _TERM.pack(report.term) + b"".join(_RECORD_STATUS.pack(*one) for one in report.records)
+
+
+def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
+    if len(payload) % _RECORD_STATUS.size != _TERM.size:
+        raise ValueError(f"a replica report cannot have {len(payload)} bytes")
+    records = map(RecordStatus._make, _RECORD_STATUS.iter_unpack(payload[_TERM.size :]))
+    return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
+
+
+def _pack_units(units: Iterable[RunningUnit]) -> bytes:
+    return b"".join((one.unit << 2 | one.complete << 1 | one.standby).to_bytes(4, "little") for one in units)
+
+
+def _unpack_units(payload: bytes) -> tuple[RunningUnit, ...]:
+    words = (int.from_bytes(payload[at : at + 4], "little") for at in range(0, len(payload), 4))
+    return tuple(RunningUnit(word >> 2, bool(word & 1), bool(word & 2)) for word in words)
+
+
+# Snapshots.
+
+
+def pack_entry(entry: SnapshotEntry) -> bytes:
+    """Return the bytes of one snapshot entry."""
+    text = _pack_text(entry.text, ATTRIBUTE_BYTES_MAX if entry.kind is EntryKind.ATTRIBUTE else TEXT_MAX)
+    kind, unit, instance, detail, flags, number, since, _ = entry
+    return AMF_ENTRY.pack(AmfEntry(number, since, unit, instance, len(text), kind, detail, flags)) + text
+
+
+def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
+    """Yield the snapshot entries of a STATE message. Raise AnomalyError if it is malformed."""
+    at, kinds = 0, {int(kind): kind for kind in EntryKind}
+    while at < len(packed):
+        number, since, unit, instance, text_size, kind, detail, flags = AMF_ENTRY.unpack(packed, at)
+        at += AMF_ENTRY.size
+        if kind not in kinds or at + text_size > len(packed):
+            raise AnomalyError(
+                f"AMF snapshot entry has an unknown kind ({kind}) or truncated text ({text_size} bytes)"
+            )
+        text = packed[at : at + text_size].decode("utf-8", "replace")
+        at += text_size
+        yield SnapshotEntry(kinds[kind], unit, instance, detail, flags, number, since, text)
+
+
+def snapshot(table: Table) -> Iterator[SnapshotEntry]:
+    """Yield the table's contents as snapshot entries, in dictionary order. Default values are omitted."""
+    entry, kind = SnapshotEntry, EntryKind
+    for setting, time in sorted(table.admin_stamps.recent.items()):
+        flags = _MAINTENANCE_STAMP if setting.is_maintenance else _STATE_STAMP
+        yield entry(kind.CLUSTER, setting.number, setting.entity, table.phase, flags, since=time)
+    for nodeid in sorted(table.leftovers):
+        yield entry(kind.CLUSTER, unit=nodeid, detail=table.phase, flags=_LEFTOVER)
+    if table.admin_stamps.floor != table.admin_time:
+        yield entry(kind.CLUSTER, detail=table.phase, flags=_FLOOR, since=table.admin_stamps.floor)
+    yield entry(kind.CLUSTER, detail=table.phase, number=table.last_serial, since=table.admin_time)
+    for nodeid, node in table.nodes.items():
+        if node.ready or node.fault or node.unleased:
+            unleased = _UNLEASED * node.unleased
+            detail = _READY | unleased if node.ready else 0
+            yield entry(kind.NODE, unit=nodeid, detail=detail, flags=unleased, text=node.fault)
+    for number, unit in enumerate(table.units):
+        marks = unit.failback | _HAS_FAILED * unit.has_failed | _IS_CHOSEN * unit.is_chosen
+        if unit.since or unit.fault or marks or unit.presence is not Presence.UNINSTANTIATED:
+            yield entry(kind.UNIT, number, 0, unit.presence, number=marks, since=unit.since, text=unit.fault)
+        for component, nodeid in unit.registered_on.items():
+            yield entry(kind.REGISTRATION, number, component, number=nodeid)
+    for instance, units in enumerate(table.assignments):
+        for number, one in units.items():
+            flags = _DONE * one.done | _MAY_BE_ACTIVE * one.may_be_active
+            yield entry(kind.ASSIGNMENT, number, instance, one.role, flags, one.serial, one.since)
+    for instance, planned in table.plan.items():
+        for number, role in planned.items():
+            yield entry(kind.PLANNED, number, instance, role)
+    for (entity, number), state in table.admin.items():
+        yield entry(kind.ADMIN, number, entity, state)
+    for nodeid in sorted(table.maintenance):
+        yield entry(kind.MAINTENANCE, unit=nodeid)
+    for instance, nodes in table.orphans.items():
+        for nodeid in sorted(nodes):
+            yield entry(kind.ORPHAN, nodeid, instance)
+    for event in table.history:
+        entity, role = event.entity, event.role
+        yield entry(kind.EVENT, event.unit, event.number, entity, role, since=event.time, text=event.text)
+    for instance, text in table.handovers.items():
+        yield entry(kind.HANDOVER, instance=instance, text=text)
+    for key, (value, time) in table.attributes.items():
+        flags = _PERSISTENT * key.persistent | _DELETED * (value is None)
+        text = f"{key.name}\0{value or ''}"
+        yield entry(kind.ATTRIBUTE, unit=key.nodeid, detail=flags, since=time, text=text)
+
+
+def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
+    """Replace the table's contents with a snapshot.
+
+    Raise ValueError or LookupError if the snapshot cannot belong to the table's configuration.
+    """
+    table.reset()
+    table.history.clear()
+    floor: int | None = None
+    recent: dict[Setting, int] = {}
+    for kind, unit, instance, detail, flags, number, since, text in entries:
+        match kind:
+            case EntryKind.CLUSTER if flags == _FLOOR:
+                floor = since
+            case EntryKind.CLUSTER if flags == _LEFTOVER:
+                table.leftovers.add(unit)
+            case EntryKind.CLUSTER if flags:
+                recent[Setting(flags == _MAINTENANCE_STAMP, Entity(instance), unit)] = since
+            case EntryKind.CLUSTER:
+                table.admin_stamps = Stamps(since if floor is None else floor, recent)
+                table.phase, table.last_serial, table.admin_time = Phase(detail), number, since
+            case EntryKind.NODE:
+                table.nodes[unit] = NodeState(bool(detail & _READY), text, bool((detail | flags) & _UNLEASED))
+            case EntryKind.UNIT:
+                table.units[unit] = state = UnitState(Presence(detail), text, since=since)
+                state.has_failed, state.is_chosen = bool(number & _HAS_FAILED), bool(number & _IS_CHOSEN)
+                state.failback = Failback(number & _FAILBACK_MASK)
+            case EntryKind.REGISTRATION:
+                table.units[unit].registered_on[instance] = number
+            case EntryKind.ASSIGNMENT:
+                done, may_be_active = bool(flags & _DONE), bool(flags & _MAY_BE_ACTIVE)
+                assignment = Assignment(HaState(detail), number, done, may_be_active, since)
+                table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
+            case EntryKind.PLANNED:
+                table.plan[instance][unit] = HaState(detail)
+            case EntryKind.ADMIN:
+                table.admin[Entity(instance), unit] = Admin(detail)
+            case EntryKind.MAINTENANCE:
+                table.maintenance.add(unit)
+            case EntryKind.ORPHAN:
+                table.orphans.setdefault(instance, set()).add(unit)
+            case EntryKind.EVENT:
+                event = HistoryEvent(since, Entity(detail), instance, unit, text, HaState(flags))
+                table.history.append(event)
+            case EntryKind.HANDOVER:
+                table.handovers[instance] = text
+            case EntryKind.ATTRIBUTE:
+                name, _, value = text.partition("\0")
+                key = AttributeKey(unit, name, bool(detail & _PERSISTENT))
+                table.attributes[key] = Attribute(None if detail & _DELETED else value, since)

@@ -1,0 +1,223 @@
+"""The driver for components that an OCF resource agent controls, including promotable replicas."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from aisexec.config.types.cluster import Check, Component, Group
+from aisexec.services.base.programs import Command, Ran
+from aisexec.services.failover.amf.drivers import ocf, replicas
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import Mode, UnitEnvironment
+from aisexec.services.failover.amf.drivers.ocf import Action
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver
+from aisexec.services.failover.amf.messages import NotifyAgents
+from aisexec.services.failover.amf.table.records import ACTIVE
+
+NOTIFY_DELIVERY_TIME: Final = 1.0
+"""Seconds added to an agent's notify timeout, for the messages to and from the other nodes."""
+
+
+class AgentDriver(ProcessDriver):
+    """Runs the actions of a unit's OCF agents."""
+
+    def __init__(self, env: UnitEnvironment) -> None:
+        super().__init__(env)
+        self._metadata: dict[str, str] = {}
+        """The output of each agent's meta-data action, by component name."""
+        self._effective: dict[str, tuple[Component, str, bool, Component]] = {}
+        """A cache for `effective`: its three inputs and its result, by component name."""
+        self.promoted = ""
+        """The name of the component that is or may be promoted, or an empty string."""
+
+    def effective(self, component: Component) -> Component:
+        metadata, promoted = self._metadata.get(component.name, ""), component.name == self.promoted
+        cached = self._effective.get(component.name)
+        if cached is None or cached[0] is not component or cached[1:3] != (metadata, promoted):
+            result = ocf.with_agent_timeouts(component, metadata, promoted=promoted)
+            self._effective[component.name] = cached = component, metadata, promoted, result
+        return cached[3]
+
+    def stop_timeout(self, component: Component) -> float:
+        is_promoted = component.name == self.promoted
+        demotion = self._timeout(component, "demote", ocf.START_TIMEOUT) if is_promoted else 0.0
+        return demotion + super().stop_timeout(component)
+
+    def start(self, component: Component) -> Steps:
+        """Read the agent's metadata, probe the resource, stop any remains of it, start it and monitor it."""
+        yield from self._read_metadata(component)
+        times = self.effective(component).times
+        probe = yield from self._probe(component)
+        if probe.status in ocf.HARD_ERRORS:
+            return ocf.describe_result(probe)
+        may_stay = () if component.promotes else ocf.RUNNING
+        if probe.status not in (*may_stay, ocf.NOT_RUNNING):
+            command = self.stop_remains_command(component, times.terminate, keeps=True)
+            stopped = yield from self._env.run(component, command, times.terminate)
+            if stopped.status:
+                return f"a previous instance cannot be stopped: {ocf.describe_result(stopped)}"
+        if probe.status in may_stay and component.prepare:
+            yield from self.take_over(component)
+        if problem := (yield from self._prepare(component)):
+            return problem
+        yield from self._notify_before(component, "start")
+        started = yield from self._act(component, Action("start", times.instantiate), keeps=True)
+        if started.status:
+            return ocf.describe_result(started)
+        self._notify_after(component, "start")
+        problem = yield from self.check_now(component)
+        for _ in range(component.check_options.rise - 1):
+            if not problem:
+                yield from self._env.waiter.sleep(self._monitor(component).period)
+                problem = yield from self.check_now(component)
+        return problem and f"it was started, but {problem}"
+
+    def take_over(self, component: Component) -> Steps:
+        timeout = ocf.START_TIMEOUT
+        command = self.action_command(component, Action("start", timeout), keeps=True)
+        return self._env.run(component, command._replace(argv=NO_OPERATION, keeps=False), timeout)
+
+    def stop(self, component: Component) -> Steps:
+        """Have the guard run the agent's stop action, which it recorded when the resource was started."""
+        self._unwatch(component)
+        times = self.effective(component).times
+        yield from self._notify_before(component, "stop")
+        if not (problem := (yield from self._stop_by_guard(component, times))):
+            self._notify_after(component, "stop")
+        return problem
+
+    def readopt(self, component: Component) -> Steps:
+        """Read the metadata and the current role of a resource that an earlier daemon started."""
+        yield from self._read_metadata(component)
+        if component.promotes:
+            probe = yield from self._probe(component)
+            if probe.status in ocf.PROMOTED:
+                self.promoted = component.name
+            elif probe.status in (*ocf.RUNNING, ocf.NOT_RUNNING):  # other results say nothing about the role
+                self.promoted = ""
+
+    def change_role(self, component: Component, operation: str) -> Steps:
+        """Promote or demote a replica. It counts as promoted until a monitor confirms its demotion."""
+        timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
+        self.promoted = component.name
+        yield from self._notify_before(component, operation)
+        result = yield from self._act(component, Action(operation, timeout), keeps=True)
+        if result.status:
+            return ocf.describe_result(result)
+        self._notify_after(component, operation)
+        if operation == "promote":
+            return ""
+        self.promoted = ""
+        if problem := (yield from self.check_now(component)):
+            self.promoted = component.name
+        return problem
+
+    def check_command(self, component: Component, check: Check) -> Command:
+        return self.action_command(component, Action("monitor", check.duration, check.period))
+
+    def check_problem(self, component: Component, result: Ran) -> str:
+        expected = ocf.PROMOTED if component.name == self.promoted else ocf.RUNNING
+        return "" if result.status in expected else f"failed: {ocf.describe_result(result)}"
+
+    def check_now(self, component: Component) -> Steps:
+        check = self._monitor(component)
+        result = yield from self._env.run(component, self.check_command(component, check), check.duration)
+        return self.check_problem(component, result)
+
+    def action_command(self, component: Component, action: Action, *, keeps: bool = False) -> Command:
+        """Return the command that runs an action of a component's agent."""
+        unit = self._env.unit
+        variables = replicas.action_variables(self._env.host.table, unit, component, action.name)
+        return ocf.build_command(self._with_variables(component), unit.node, action, variables, keeps=keeps)
+
+    def stop_remains_command(self, component: Component, timeout: float, *, keeps: bool = False) -> Command:
+        """Return the command that stops a resource which a probe has found, such as after a power failure.
+
+        A replica's own agent is notified first, as for a recovery, so that it can repair what it has to stop.
+        """
+        command = self.action_command(component, Action("stop", timeout), keeps=keeps)
+        if not (component.promotes and self.is_notified(component)):
+            return command
+        unit, table = self._env.unit, self._env.host.table
+        message = NotifyAgents(unit.number, "stop", after=False, request=0)
+        variables = replicas.notification_variables(table, unit, component, message, has_failed=True)
+        return ocf.with_notification(command, variables)
+
+    def is_notified(self, component: Component) -> bool:
+        """Return True if the component's agent takes part in the notifications of its service."""
+        return component.wants_notifications and replicas.is_clone(self._group, component)
+
+    def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
+        """Return the command and timeout of an agent's notify action, or None if it has none."""
+        timeout, unit, table = self._notify_timeout(component), self._env.unit, self._env.host.table
+        if not timeout:
+            return None
+        has_failed = component.name in self._env.faults
+        variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
+        component, action = self._with_variables(component), Action("notify", timeout)
+        # The agent of a failed resource may start it again, in order to stop it cleanly.
+        return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
+
+    def _prepare_command(self, component: Component) -> Command:
+        unit, host = self._env.unit, self._env.host
+        active = replicas.nodes_with_role(host.table, unit, ACTIVE, confirmed=False)
+        variables = {
+            **ocf.base_variables(component, unit.node),
+            **host.context.machine.agent_environment,
+            **super()._prepare_command(component).env,
+            "SA_AMF_ACTIVE_NODE": " ".join(active),
+        }
+        return Command(component.prepare, variables, keeps=False)
+
+    def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
+        """Run an action and return the `Ran` event."""
+        return self._env.run(component, self.action_command(component, action, keeps=keeps), action.timeout)
+
+    def _probe(self, component: Component) -> Steps:
+        return self._act(component, Action("monitor", self._monitor(component).duration))
+
+    def _read_metadata(self, component: Component) -> Steps:
+        timeout = ocf.action_timeout(component, "", "meta-data", ocf.METADATA_TIMEOUT)
+        result = yield from self._act(component, Action("meta-data", timeout))
+        self._metadata[component.name] = result.output
+
+    @property
+    def _group(self) -> Group:
+        return self._env.host.table.cluster.groups[self._env.unit.group]
+
+    def _timeout(self, component: Component, action: str, default: float) -> float:
+        return ocf.action_timeout(component, self._metadata.get(component.name, ""), action, default)
+
+    def _monitor(self, component: Component) -> Check:
+        check = self.effective(component).check
+        assert check is not None, "every agent has a monitor"
+        return check
+
+    def _with_variables(self, component: Component) -> Component:
+        host, component = self._env.host, self.effective(component)
+        shared = host.context.machine.agent_environment
+        clone = replicas.clone_variables(self._group, self._env.unit, component)
+        return replace(component, env=(*shared.items(), *clone.items(), *component.env))
+
+    def _notify_timeout(self, component: Component) -> float:
+        """Return the timeout of the agent's notify action, or 0 if it has no such action."""
+        actions = ocf.parse_actions(self._metadata.get(component.name, ""))
+        return self._timeout(component, "notify", ocf.NOTIFY_TIMEOUT) if "notify" in actions else 0.0
+
+    def _should_notify(self, component: Component) -> bool:
+        is_notified = self.is_notified(component) and bool(self._notify_timeout(component))
+        return is_notified and self._env.host.mode is Mode.RUN
+
+    def _notify_before(self, component: Component, operation: str) -> Steps:
+        """Announce an operation to the agents of all replicas, and wait for them or for the timeout."""
+        if self._should_notify(component):
+            unit, host, number = self._env.unit, self._env.host, self._env.waiter.expect()
+            host.dispatcher.set_timeout(number, self._notify_timeout(component) + NOTIFY_DELIVERY_TIME)
+            host.notifier.expect(number, host.table, unit)
+            host.send(NotifyAgents(unit.number, operation, after=False, request=number))
+            yield
+
+    def _notify_after(self, component: Component, operation: str) -> None:
+        if self._should_notify(component):
+            self._env.host.send(NotifyAgents(self._env.unit.number, operation, after=True, request=0))

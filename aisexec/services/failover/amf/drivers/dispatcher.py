@@ -1,0 +1,112 @@
+"""Routes the results of guard requests, timers and client callbacks to the code that waits for them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any, NamedTuple
+
+from aisexec.services.base.deadlines import Deadlines
+from aisexec.services.base.programs import Addressed, Started, Watched
+from aisexec.services.base.service import Context
+
+Steps = Generator[None, Any, Any]
+"""A coroutine that yields to wait, and is resumed with the result of its latest request."""
+
+Handler = Callable[[Any], None]
+
+
+class TimerFired(NamedTuple):
+    """An event: a timer or timeout has expired."""
+
+    number: int
+
+
+class Answered(NamedTuple):
+    """An event: a client has responded to a callback."""
+
+    number: int
+    error: int
+
+
+class NoAnswer(NamedTuple):
+    """An event: a component has failed or unregistered, so it will never respond to its callback."""
+
+
+class Dispatcher:
+    """Numbers this node's requests and passes each result to the handler registered for its number."""
+
+    def __init__(self, context: Context, on_handled: Callable[[], None]) -> None:
+        self._context = context
+        self._on_handled = on_handled
+        self._handlers: dict[int, Handler] = {}
+        self._last_number = 0
+        self._timers = Deadlines[int](context, lambda number: self.dispatch(TimerFired(number)))
+
+    def next_number(self) -> int:
+        """Return a new request number.
+
+        Numbers follow the clock, so they exceed any that the guard remembers from before a daemon restart.
+        """
+        self._last_number = max(self._last_number + 1, int(self._context.now * 1e6))
+        return self._last_number
+
+    def register(self, handler: Handler, number: int | None = None) -> int:
+        """Route the events for `number`, or for a new number, to a handler. Return the number."""
+        if number is None:
+            number = self.next_number()
+        self._handlers[number] = handler
+        return number
+
+    def cancel(self, number: int) -> None:
+        """Ignore all further events for a request."""
+        self._handlers.pop(number, None)
+
+    def cancel_unit_requests(self) -> None:
+        """Ignore all further events for the requests that units have made."""
+        self._handlers = {n: one for n, one in self._handlers.items() if not isinstance(one, Waiter)}
+
+    def set_timeout(self, number: int, seconds: float) -> None:
+        """Dispatch `TimerFired` for a request unless its result arrives within `seconds`."""
+        self._timers.set(seconds, number)
+
+    def call_later(self, handler: Handler, seconds: float) -> int:
+        """Pass `TimerFired` to a handler after `seconds`. Return the timer's number."""
+        number = self.register(handler)
+        self.set_timeout(number, seconds)
+        return number
+
+    def dispatch(self, event: Any) -> None:
+        """Pass an event to the handler of its request.
+
+        The handler is then removed, unless the request may still produce an `Ended` event.
+        """
+        lasts = isinstance(event, Watched) or (isinstance(event, Started | Addressed) and not event.problem)
+        handler = self._handlers.get(event.number) if lasts else self._handlers.pop(event.number, None)
+        if handler is not None:
+            handler(event)
+            self._on_handled()
+
+
+class Waiter:
+    """Receives the results of all requests of one unit, and records which one its coroutine awaits."""
+
+    def __init__(self, dispatcher: Dispatcher, on_event: Handler) -> None:
+        self._dispatcher = dispatcher
+        self._on_event = on_event
+        self.awaited = 0
+        """The number of the awaited request, or 0 while the coroutine is idle or running."""
+        self.asked = ""
+        """The name of the component whose callback answer is awaited. Empty for other requests."""
+
+    def __call__(self, event: Any) -> None:
+        self._on_event(event)
+
+    def expect(self, answer_from: str = "") -> int:
+        """Register a new request and return its number. The request's result will resume the coroutine."""
+        self.awaited, self.asked = self._dispatcher.register(self), answer_from
+        return self.awaited
+
+    def sleep(self, seconds: float) -> Steps:
+        """Suspend the coroutine for `seconds`."""
+        self.awaited = self._dispatcher.call_later(self, seconds)
+        yield

@@ -1,0 +1,88 @@
+"""The state and facilities that drivers work with: those of the node, and those of one unit."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Component, Recovery, Unit
+from aisexec.services.base.programs import Command, Programs
+from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
+from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
+from aisexec.services.failover.amf.drivers.registry import Registry
+from aisexec.services.failover.amf.messages import Send
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import AmfNotice
+
+
+class Mode(Enum):
+    """What the units of a node may do. The supervisor sets it; a unit may be further restricted."""
+
+    STOP = auto()
+    """Everything on this node must stop, because the other nodes assume that nothing runs here."""
+    HOLD = auto()
+    """Nothing is started or stopped, because the other nodes may not have the same table."""
+    RUN = auto()
+    """Units follow their assignments."""
+
+
+@dataclass(slots=True)
+class Host:
+    """The facilities of this node that all its units share."""
+
+    context: Context
+    table: Table
+    send: Send
+    programs: Programs
+    dispatcher: Dispatcher
+    registry: Registry
+    notifier: AgentNotifier
+    mode: Mode = Mode.STOP
+    recorded_primaries: set[int] = field(default_factory=set)
+    """The groups for which enough disks record this node as the primary, so that it may be promoted."""
+    unfencing_problem: str = ""
+    """Why this node cannot unfence itself, so that every start fails; or an empty string."""
+
+
+class Fault(NamedTuple):
+    """A failure of a component that has not been recovered from yet."""
+
+    component: Component
+    reason: str
+    recovery: Recovery = Recovery.NO_RECOMMENDATION
+    in_maintenance: bool = False
+    """True if the fault was found during maintenance. An operator may have fixed it since."""
+
+
+@dataclass(slots=True)
+class UnitEnvironment:
+    """The state that the drivers of one unit share.
+
+    A reload replaces the `unit` field. If the reload removes the unit, it replaces `host` instead.
+    """
+
+    unit: Unit
+    host: Host
+    waiter: Waiter
+    faults: dict[str, Fault] = field(default_factory=dict)
+    """The first fault of each component, by component name. It is kept until the component is stopped."""
+    exit_requests: dict[str, int] = field(default_factory=dict)
+    """The request number under which the guard reports that a component has exited, by component name."""
+
+    def fault_of(self, component: Component) -> str:
+        """Return the reason for a component's pending fault, or an empty string."""
+        return self.faults[component.name].reason if component.name in self.faults else ""
+
+    def run(self, component: Component, command: Command, timeout: float) -> Steps:
+        """Have the guard run a command for a component, and return the `Ran` event."""
+        self.host.programs.run(self.waiter.expect(), component.name, command, timeout)
+        return (yield)
+
+    def call_back(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
+        """Invoke a component's callback and wait. Return `Answered`, or else `TimerFired` or `NoAnswer`."""
+        number = self.waiter.expect(component.name)
+        sent = self.host.registry.invoke(callback, component.name, number)
+        self.host.dispatcher.set_timeout(number, timeout if sent else 0.0)
+        return (yield)

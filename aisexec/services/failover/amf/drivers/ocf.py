@@ -1,0 +1,192 @@
+"""The OCF resource agent interface: environment variables, metadata and exit statuses.
+
+See resource-agent-api.md of the Open Cluster Framework, and Pacemaker's additions to it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import META, OCF_ROOT, Check, Component
+from aisexec.services.base.programs import Command, Ran
+from aisexec.services.failover.amf.names import resource_name
+
+RUNNING: Final = (0, 190)
+"""The exit statuses of a monitor for a running resource. 190 means that it is degraded."""
+NOT_RUNNING: Final = 7
+PROMOTED: Final = (8, 191)
+"""The exit statuses of a monitor for a promoted resource. 191 means that it is degraded."""
+HARD_ERRORS: Final = (2, 3, 4, 5, 6, 126, 127)
+"""The exit statuses which mean that the resource does not run and cannot be started on this node."""
+
+MEANINGS: Final[Mapping[int, str]] = {
+    0: "it runs", 1: "failed", 2: "invalid parameter", 3: "unimplemented action",
+    4: "insufficient permissions", 5: "not installed", 6: "not configured", 7: "it does not run",
+    8: "it runs as promoted", 9: "it failed as promoted", 190: "it runs", 191: "it runs as promoted",
+}  # fmt: skip
+EXIT_REASON: Final = "ocf-exit-reason:"
+"""The prefix of the output line in which an agent explains a failure."""
+
+FEATURE_SET: Final = "3.16.2"
+"""The feature set of Pacemaker 2.1.5, from which agents infer what the crm_* commands support."""
+
+METADATA_TIMEOUT: Final = 10.0
+START_TIMEOUT, STOP_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 60.0, 30.0, 20.0, 10.0
+"""The default timeouts and monitor interval in seconds, used if neither amf.conf nor the agent sets them."""
+
+STOP_REPLICA: Final = (
+    f'"$0" "$1" && exit; failure=$?; {META}name=monitor "$0" monitor;'
+    f' case $? in 8|9|191) {META}name=demote "$0" demote; exec "$0" "$1";; esac; exit $failure'
+)
+"""A script that stops a replica, and demotes it if the agent refuses to stop a promoted one.
+
+The guard stops a primary by itself when the lease expires. It tries the stop first, because a demotion may
+restart the database, and all actions share the stop timeout for which the other nodes wait.
+"""
+
+METADATA_CACHE_SIZE: Final = 64
+"""The number of agents whose parsed metadata is cached."""
+
+_ACTION: Final = re.compile(r"<action\b([^>]*)>")
+_ATTRIBUTE: Final = re.compile(r"""([\w-]+)\s*=\s*["']([^"']*)["']""")
+_TIME: Final = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|msec|s|sec|m|min|h|hr)?")
+_SECONDS: Final = {"ms": 0.001, "msec": 0.001, "m": 60.0, "min": 60.0, "h": 3600.0, "hr": 3600.0}
+_PROMOTED_ROLES: Final = ("Promoted", "Master")
+
+
+@lru_cache(maxsize=METADATA_CACHE_SIZE)
+def parse_actions(metadata: str) -> Mapping[str, Mapping[str, str]]:
+    """Return the attributes of each action in an agent's metadata.
+
+    An action for the promoted role is listed under its own key, such as `monitor promoted`.
+    """
+    actions: dict[str, Mapping[str, str]] = {}
+    for attributes in _ACTION.findall(metadata):
+        words = dict(_ATTRIBUTE.findall(attributes))
+        promoted = " promoted" if words.get("role") in _PROMOTED_ROLES else ""
+        actions.setdefault(words.get("name", "") + promoted, words)
+    return actions
+
+
+def action_seconds(action: Mapping[str, str], key: str) -> float:
+    """Return a duration attribute of an action in seconds, or 0 if it is missing or malformed."""
+    match = _TIME.fullmatch(action.get(key, "").strip())
+    return float(match[1]) * _SECONDS.get(match[2], 1.0) if match else 0.0
+
+
+def action_timeout(component: Component, metadata: str, action: str, default: float) -> float:
+    """Return the timeout of an action from `timeouts` in amf.conf, or else from the agent's metadata."""
+    advised = action_seconds(parse_actions(metadata).get(action, {}), "timeout")
+    return dict(component.timeouts).get(action) or advised or default
+
+
+def with_agent_timeouts(component: Component, metadata: str, *, promoted: bool = False) -> Component:
+    """Return the component with the agent's timeouts and interval wherever amf.conf leaves them at 0.
+
+    Nodes may have different versions of an agent, so these values are not part of the configuration digest.
+    """
+    actions = parse_actions(metadata)
+
+    def found(action: str, key: str) -> float:
+        return action_seconds(actions.get(action, {}), key)
+
+    monitor = "monitor promoted" if promoted and "monitor promoted" in actions else "monitor"
+    times, check = component.times, component.check or Check("monitor")
+    return replace(
+        component,
+        times=times._replace(
+            instantiate=times.instantiate or found("start", "timeout") or START_TIMEOUT,
+            terminate=times.terminate or found("stop", "timeout") or STOP_TIMEOUT,
+        ),
+        check=check._replace(
+            period=check.period or found(monitor, "interval") or MONITOR_INTERVAL,
+            duration=check.duration or found(monitor, "timeout") or MONITOR_TIMEOUT,
+        ),
+    )
+
+
+class Action(NamedTuple):
+    """One invocation of an agent."""
+
+    name: str
+    timeout: float
+    interval: float = 0.0
+    """The interval of a recurring monitor. A monitor with interval 0 is a probe."""
+
+
+def build_command(
+    component: Component, node: str, action: Action, more: Mapping[str, str], *, keeps: bool
+) -> Command:
+    """Return the command for an agent's action, with `more` as additional environment variables.
+
+    `keeps` marks an action that changes the resource. The guard then records the stop action and its
+    environment, so that it can stop the resource without the daemon.
+    """
+    program, _ = component.instantiate
+    env = {**base_variables(component, node), **dict(component.env)}
+    if not keeps:
+        return Command((program, action.name), {**env, **more, **_action_variables(action)}, keeps=False)
+    stop = _action_variables(Action("stop", component.times.terminate))
+    variables = (f"{name}={value}" for name, value in {**more, **_action_variables(action)}.items())
+    argv = "env", *variables, program, action.name
+    ending = ("/bin/sh", "-c", STOP_REPLICA) if component.promotes else ()
+    return Command(argv, {**env, **stop}, (*ending, *component.terminate), last=component.carries)
+
+
+def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
+    """Return a command that runs the notify action with these variables, and then the stop action.
+
+    One command runs both, so that a process which the first starts lives until the second stops it.
+    """
+    program, action = stop.argv[-2:]
+    script = f'{META}name=notify "$0" notify; exec "$0" "$1"'
+    assigned = (f"{name}={value}" for name, value in variables.items())
+    return stop._replace(argv=("env", *assigned, "/bin/sh", "-c", script, program, action))
+
+
+def component_of(command: Command) -> str:
+    """Return the name of the component whose agent a command belongs to, or "" for any other command."""
+    return command.env.get("SA_AMF_COMPONENT_NAME", "") if "OCF_RESOURCE_INSTANCE" in command.env else ""
+
+
+def base_variables(component: Component, node: str) -> dict[str, str]:
+    """Return the environment variables that are the same for all actions of a component's agent."""
+    provider, kind = component.instantiate[0].split("/")[-2:]
+    return {
+        "OCF_ROOT": OCF_ROOT,
+        "OCF_RA_VERSION_MAJOR": "1",
+        "OCF_RA_VERSION_MINOR": "1",
+        "OCF_RESOURCE_PROVIDER": provider,
+        "OCF_RESOURCE_TYPE": kind,
+        "OCF_RESOURCE_INSTANCE": resource_name(component.name),
+        "OCF_RESKEY_CRM_meta_on_node": node,
+        "SA_AMF_COMPONENT_NAME": component.name,
+        "OCF_RESKEY_crm_feature_set": FEATURE_SET,
+        "HA_LOGFACILITY": "daemon",
+        "HA_debug": "0",
+    }
+
+
+def _action_variables(action: Action) -> dict[str, str]:
+    """Return the environment variables that describe the action itself."""
+    return {
+        "OCF_RESKEY_CRM_meta_name": action.name,
+        "OCF_RESKEY_CRM_meta_timeout": f"{1000 * action.timeout:.0f}",
+        "OCF_RESKEY_CRM_meta_interval": f"{1000 * action.interval:.0f}",
+    }
+
+
+def describe_result(event: Ran) -> str:
+    """Return the meaning of an action's exit status, with the reason that the agent printed."""
+    if event.timed_out:
+        return "timed out"
+    lines = event.output.strip().splitlines()
+    reasons = [line.removeprefix(EXIT_REASON) for line in lines if line.startswith(EXIT_REASON)]
+    last = (reasons or lines or [""])[-1].strip()
+    killed = f"was killed by signal {-event.status}"
+    what = killed if event.status < 0 else MEANINGS.get(event.status, f"exited with status {event.status}")
+    return f"{what}: {last}" if last else what

@@ -1,0 +1,180 @@
+"""The driver for components that are processes or are controlled by commands, and the base of all drivers.
+
+Methods that return `Steps` are coroutines. Unless documented otherwise, their result is the reason for a
+failure, or an empty string on success.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Check, Component, Kind, Times
+from aisexec.services.base.programs import Command, Ran, describe_failure
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec.services.failover.amf.drivers.systemd import UNLESS_MISSING, is_inconclusive
+
+NO_OPERATION: Final = ("true",)
+"""A command that only carries a stop command to the guard."""
+
+FIRST_CHECK_INTERVAL: Final = 0.2
+"""Seconds between attempts at the first check of a component that has just been started."""
+
+REGISTRATION_POLL_INTERVAL: Final = 0.05
+"""Seconds between tests of whether a newly started SA-aware component has registered."""
+
+
+class ProcessDriver:
+    """Starts, checks and stops a unit's programs, command-controlled components and cleanup commands."""
+
+    def __init__(self, env: UnitEnvironment) -> None:
+        self._env = env
+
+    def effective(self, component: Component) -> Component:
+        """Return the component with the timeouts and check interval that apply on this node."""
+        return component
+
+    def stop_timeout(self, component: Component) -> float:
+        """Return the seconds that a clean stop of the component may take."""
+        return self.effective(component).times.terminate
+
+    def start(self, component: Component) -> Steps:
+        """Start a component, and wait until it has registered and passed its check, where those apply."""
+        problem = (yield from self._prepare(component)) or (yield from self._launch(component))
+        if not problem and component.aware:
+            problem = yield from self._await_registration(component)
+        return problem or (yield from self._await_first_check(component))
+
+    def take_over(self, component: Component) -> Steps:
+        """Tell the guard how to stop a component that already runs, in case its start fails early."""
+        return self._run(component, NO_OPERATION, component.times.instantiate)
+
+    def stop(self, component: Component) -> Steps:
+        """Run a component's stop commands, then have the guard kill whatever is left of it."""
+        self._unwatch(component)
+        asked = False
+        if component.kind is not Kind.CLEANUP:  # the guard itself runs a cleanup step's command
+            asked = (yield from self._run_stop_commands(component)) and component.kind is Kind.PROGRAM
+        return (yield from self._stop_by_guard(component, self.effective(component).times, asked=asked))
+
+    def stop_outdated(self, component: Component) -> Steps:
+        """Stop a component that was started under another configuration, the way the guard recorded."""
+        self._unwatch(component)
+        return (yield from self._stop_by_guard(component, component.times))
+
+    def check_command(self, component: Component, check: Check) -> Command:
+        """Return the command for a component's periodic check."""
+        command = self._command(component, check.argv)
+        return command._replace(user=component.check_options.user or command.user)
+
+    def check_problem(self, component: Component, result: Ran) -> str:
+        """Return the problem that a periodic check has found, or an empty string."""
+        if not (result.status or result.timed_out):
+            return ""
+        if component.check is not None and is_inconclusive(component.check.argv, result):
+            return ""
+        return f"failed: its check {describe_failure(result)}"
+
+    def check_now(self, component: Component) -> Steps:
+        """Run a component's check at once. A component without a check counts as failed."""
+        check = component.check
+        if check is None:
+            return "no check"
+        result = yield from self._env.run(component, self.check_command(component, check), check.duration)
+        return _problem(check.argv, result)
+
+    def _prepare(self, component: Component) -> Steps:
+        if not component.prepare:
+            return ""
+        timeout = self.effective(component).times.instantiate
+        result = yield from self._env.run(component, self._prepare_command(component), timeout)
+        return _problem(component.prepare, result)
+
+    def _prepare_command(self, component: Component) -> Command:
+        return self._command(component, component.prepare)
+
+    def _launch(self, component: Component) -> Steps:
+        env, timeout = self._env, component.times.instantiate
+        if component.kind is Kind.CLEANUP:  # a no-op, through which the guard learns the cleanup command
+            command = self._command(component, NO_OPERATION)._replace(last=True)
+            result = yield from env.run(component, command, timeout)
+            return "" if result.status == 0 else "it cannot be prepared"
+        if component.kind is Kind.PROGRAM or component.aware:  # an SA-aware command may daemonise or not
+            number = env.waiter.expect()
+            env.host.programs.start(number, component.name, self._command(component, component.instantiate))
+            return (yield from self._await_start(component, number))
+        return (yield from self._run(component, component.instantiate, timeout, keeps=True))
+
+    def _await_start(self, component: Component, number: int) -> Steps:
+        """Wait for a start request's result. On success, save `number` to match the guard's exit report."""
+        if not (problem := (yield).problem):
+            self._env.exit_requests[component.name] = number
+        return problem
+
+    def _await_registration(self, component: Component) -> Steps:
+        waited = 0.0
+        while component.name not in self._env.host.registry.registered:
+            if fault := self._env.fault_of(component):
+                return f"it {fault}"
+            if waited >= component.times.instantiate:
+                return f"it has not registered in {waited:.0f} s"
+            yield from self._env.waiter.sleep(REGISTRATION_POLL_INTERVAL)
+            waited += REGISTRATION_POLL_INTERVAL
+        return ""
+
+    def _await_first_check(self, component: Component) -> Steps:
+        check, context = component.check, self._env.host.context
+        if check is None:
+            return ""
+        deadline = context.now + component.times.instantiate
+        passes = 0
+        while not (fault := self._env.fault_of(component)):
+            problem = yield from self.check_now(component)
+            passes = 0 if problem else passes + 1
+            if passes >= component.check_options.rise or (problem and context.now >= deadline):
+                return problem and f"its check fails: {problem}"
+            yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else check.period)
+        return f"it {fault}"
+
+    def _unwatch(self, component: Component) -> None:
+        """Stop treating the component's exit as a failure."""
+        number = self._env.exit_requests.pop(component.name, 0)
+        self._env.host.dispatcher.cancel(number)
+        if component.systemd_unit and number:
+            self._env.host.programs.unwatch(number)
+
+    def _run_stop_commands(self, component: Component) -> Steps:
+        """Run the terminate command, and the cleanup command if that fails. Return True if one succeeds."""
+        times = component.times
+        for argv, timeout in ((component.terminate, times.terminate), (component.cleanup, times.cleanup)):
+            if argv and not (yield from self._run(component, argv, timeout)):
+                return True
+        return False
+
+    def _stop_by_guard(self, component: Component, times: Times, *, asked: bool = False) -> Steps:
+        self._env.host.programs.stop(self._env.waiter.expect(), component.name, times.terminate, asked=asked)
+        return (yield).problem
+
+    def _command(self, component: Component, argv: tuple[str, ...], *, keeps: bool = False) -> Command:
+        """Build a command of a component. With `keeps`, the processes that it leaves are the component."""
+        variables = {
+            "SA_AMF_COMPONENT_NAME": component.name,
+            "SA_AMF_NODE": self._env.unit.node,
+            **({} if component.standby else {"SA_AMF_HA_STATE": "ACTIVE"}),
+            **dict(component.env),
+        }
+        stop = component.cleanup or (() if component.kind is Kind.PROGRAM else component.terminate)
+        if component.systemd_unit and stop:
+            stop = (*UNLESS_MISSING, *stop)
+        identity = component.user, component.directory, component.limits
+        return Command(argv, variables, stop, keeps, True, *identity, last=keeps and component.carries)
+
+    def _run(
+        self, component: Component, argv: tuple[str, ...], timeout: float, *, keeps: bool = False
+    ) -> Steps:
+        result = yield from self._env.run(component, self._command(component, argv, keeps=keeps), timeout)
+        return _problem(argv, result)
+
+
+def _problem(argv: tuple[str, ...], result: Ran) -> str:
+    return f"{argv[0]} {describe_failure(result)}" if result.status or result.timed_out else ""

@@ -1,0 +1,69 @@
+"""The driver for SA Forum proxied components, which a registered proxy starts and stops on request.
+
+If the proxy has no instantiate and cleanup callbacks, AMF treats the component as externally started: the
+component counts as running while it is registered.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Component
+from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.failover.amf.drivers.dispatcher import Answered, Steps
+from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec.services.failover.amf.drivers.process import ProcessDriver
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfNotice, Callbacks
+
+_PROXY_CALLBACKS: Final = Callbacks.PROXIED_INSTANTIATE | Callbacks.PROXIED_CLEANUP
+
+
+class ProxiedDriver(ProcessDriver):
+    """Asks proxies to start and stop a unit's proxied components."""
+
+    def __init__(self, env: UnitEnvironment, csis: CsiAssignments) -> None:
+        super().__init__(env)
+        self._csis = csis
+        self._started: set[str] = set()
+
+    def controls(self, component: Component) -> bool:
+        """Return True if the component is registered by a proxy that can start and stop it."""
+        registration = self._env.host.registry.registered.get(component.name)
+        if registration is None or not registration.proxy:
+            return False
+        return _PROXY_CALLBACKS in registration.callbacks and bool(self._env.unit.nodeid)
+
+    def start(self, component: Component) -> Steps:
+        """Ask the proxy to instantiate the component. An on-demand component is left for its assignment."""
+        if component.on_demand:
+            return ""
+        self._started.discard(component.name)
+        problem = yield from self._ask(component, AmfNotice.PROXIED_INSTANTIATE, component.times.instantiate)
+        if not problem:
+            self._started.add(component.name)
+        return problem
+
+    def stop(self, component: Component) -> Steps:
+        """Ask the proxy to terminate the component. Ask for cleanup if it has failed or does not stop."""
+        problem, registry = "", self._env.host.registry
+        if not (yield from self._terminate(component)):
+            problem = yield from self._ask(component, AmfNotice.PROXIED_CLEANUP, component.times.cleanup)
+        registry.on_proxied_stopped(component.name)
+        return problem if component.name in registry.registered else ""
+
+    stop_outdated = stop
+
+    def _terminate(self, component: Component) -> Steps:
+        """Try to stop the component gracefully, and return True on success."""
+        if component.on_demand:
+            return (yield from self._csis.remove_all(component.name))
+        is_healthy = component.name in self._started and not self._env.fault_of(component)
+        self._started.discard(component.name)
+        return is_healthy and not (yield from self._ask(component, AmfNotice.TERMINATE, component.times.end))
+
+    def _ask(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
+        event = yield from self._env.call_back(component, callback, timeout)
+        if not isinstance(event, Answered):
+            return f"its proxy has not answered in {timeout:g} s"
+        return "" if event.error == CsError.OK else "its proxy says that it has failed"

@@ -1,0 +1,123 @@
+"""The environment variables that describe a service's copies and replicas to its OCF agents.
+
+The variables are those of Pacemaker's clones and promotable clones. Agents rely on them for safety: the
+Filesystem agent, for example, refuses to mount a local file system in a clone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from aisexec.config.types.cluster import META, Component, Group, Unit
+from aisexec.services.failover.amf.messages import AGENT_OPERATIONS, NotifyAgents
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import HaState
+
+LEGACY_ROLES: Final = {"promoted": "master", "unpromoted": "slave"}
+"""Maps role names to Pacemaker's legacy names. Many agents understand only the legacy names."""
+
+Lists = dict[str, list[str]]
+"""The node names for each notify variable, such as `promoted` or `stop`."""
+
+
+def is_clone(group: Group, component: Component) -> bool:
+    """Return True if the component is meant to run on several nodes at once."""
+    return component.standby or group.active != 1
+
+
+def clone_variables(group: Group, unit: Unit, component: Component) -> dict[str, str]:
+    """Return the clone variables, which stay the same in every role. They are empty outside a clone.
+
+    The guard also uses these variables when it has to stop a resource itself.
+    """
+    if not is_clone(group, component):
+        return {}
+    nodes = len(group.units)
+    active = min(group.active or nodes, nodes)
+    variables = {
+        "clone": str(group.units.index(unit.number)),
+        "clone_max": str(min(active + group.standby, nodes) if component.standby else active),
+        "clone_node_max": "1",
+        "globally_unique": "false",
+        "notify": "true" if component.wants_notifications else "false",
+    }
+    if component.promotes:
+        variables |= {"promotable": "true", "promoted_max": str(active), "master_max": str(active)}
+        variables |= {"promoted_node_max": "1", "master_node_max": "1"}
+    return {f"{META}{name}": value for name, value in variables.items()}
+
+
+def action_variables(table: Table, unit: Unit, component: Component, action: str) -> dict[str, str]:
+    """Return the notify variables for an agent's own action. They are empty if it gets no notifications."""
+    if not (component.wants_notifications and is_clone(table.cluster.groups[unit.group], component)):
+        return {}
+    return _variables(component, _lists(table, unit, component, action, unit.node))
+
+
+def notification_variables(
+    table: Table, unit: Unit, component: Component, message: NotifyAgents, *, has_failed: bool
+) -> dict[str, str]:
+    """Return the variables for the notify action of `unit`. `has_failed` refers to its own resource.
+
+    Pacemaker announces all operations of a transition together, and agents recognise a recovery or a
+    switchover by the combination. Here each operation has its own notification, so the others are added.
+    """
+    actor, operation = table.cluster.units[message.unit], message.operation
+    lists = _lists(table, unit, component, operation, actor.node)
+    if not message.after and has_failed and actor.number == unit.number:
+        # PAF repairs a crashed instance only for a recovery, and cannot demote or stop it otherwise.
+        if operation == "demote":
+            lists |= {"promote": [unit.node], "promoted": _including(lists["promoted"], unit.node)}
+        elif operation == "stop" and component.promotes:
+            lists |= {"start": [unit.node], "unpromoted": _including(lists["unpromoted"], unit.node)}
+    elif not message.after and operation == "promote":
+        # PAF then checks that the new primary has received everything from the old one.
+        demoted = nodes_with_role(table, unit, HaState.QUIESCED)
+        lists |= {"demote": demoted, "promoted": [*lists["promoted"], *demoted]}
+    kind = "post" if message.after else "pre"
+    return {**_variables(component, lists), f"{META}notify_type": kind, f"{META}notify_operation": operation}
+
+
+def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool = True) -> list[str]:
+    """Return the nodes whose unit in the same group as `unit` has `role`.
+
+    Roles that have not been confirmed yet are included only if `confirmed` is False.
+    """
+    cluster = table.cluster
+    instances = cluster.groups[unit.group].instances
+    found = ((number, one) for instance in instances for number, one in table.assignments[instance].items())
+    return [
+        cluster.units[number].node
+        for number, one in found
+        if one.role is role and (one.done or not confirmed)
+    ]
+
+
+def _lists(table: Table, unit: Unit, component: Component, operation: str, actor: str) -> Lists:
+    """List the copies by role, and name the node `actor` as the one that performs `operation`."""
+    cluster = table.cluster
+    lists: Lists = {
+        "active": nodes_with_role(table, unit, HaState.ACTIVE),
+        "available": [cluster.units[number].node for number in cluster.groups[unit.group].units],
+        "all": [node.name for node in cluster.nodes],
+        **{one: [actor] if one == operation else [] for one in AGENT_OPERATIONS},
+    }
+    if component.promotes:
+        lists |= {"promoted": lists["active"], "unpromoted": nodes_with_role(table, unit, HaState.STANDBY)}
+        lists["active"] = [*lists["promoted"], *lists["unpromoted"]]
+    return lists
+
+
+def _including(nodes: Sequence[str], node: str) -> list[str]:
+    return list(dict.fromkeys((*nodes, node)))
+
+
+def _variables(component: Component, lists: Mapping[str, Sequence[str]]) -> dict[str, str]:
+    legacy = {old: lists[new] for new, old in LEGACY_ROLES.items() if new in lists}
+    resource, variables = resource_name(component.name), {}
+    for what, nodes in {**lists, **legacy}.items():
+        variables[f"{META}notify_{what}_uname"] = " ".join(nodes) or " "
+        variables[f"{META}notify_{what}_resource"] = " ".join([resource] * len(nodes)) or " "
+    return variables

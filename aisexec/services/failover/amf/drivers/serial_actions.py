@@ -1,0 +1,93 @@
+"""Runs the actions of each OCF resource one at a time, as Pacemaker does and as agents assume.
+
+Steps, periodic monitors, notifications and the search for strays request actions independently. All of them
+reach the guard through this class, so none has to know about the others.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from aisexec.services.base.programs import Command, ProgramEvent, Programs, Ran, Stopped
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
+
+_FOR_RUNNING_RESOURCES: Final = ("monitor", "notify")
+"""The actions that are skipped if the resource stops while they wait."""
+
+
+class _Request(NamedTuple):
+    number: int
+    action: str
+    send: Callable[[], None]
+
+
+class SerialActions:
+    """Implements `Programs`. It holds back an agent's action until the previous one has finished."""
+
+    def __init__(self, programs: Programs, dispatch: Callable[[Any], None]) -> None:
+        self._programs = programs
+        self._dispatch = dispatch
+        self._queues: dict[str, deque[_Request]] = {}
+        """The requests of each OCF resource, by component name. The guard is executing the first."""
+        self._executing: dict[int, deque[_Request]] = {}
+        """The queue of each request that the guard is executing, by request number."""
+
+    def __getattr__(self, name: str) -> Any:
+        """Pass the requests that never run an agent straight to the guard."""
+        return getattr(self._programs, name)
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        """Run a command: at once, or in its turn if it belongs to an agent."""
+        send = partial(self._programs.run, number, component, command, timeout)
+        resource = ocf.component_of(command)
+        if not resource:
+            send()
+            return
+        queue, action = self._queues.setdefault(resource, deque()), command.argv[-1]
+        if action == "notify" and len(queue) >= AGENT_ACTIONS_MAX:  # only notifications can pile up
+            self._dispatch(Ran(number, 1, False, "too many actions are waiting"))
+        else:
+            self._submit(queue, _Request(number, action, send))
+
+    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
+        """Stop a component: at once, or in its turn if the guard runs an agent's stop action for it."""
+        send = partial(self._programs.stop, number, component, timeout, asked=asked)
+        if component in self._queues:
+            self._submit(self._queues[component], _Request(number, "stop", send))
+        else:
+            send()
+
+    def on_event(self, event: ProgramEvent) -> None:
+        """Dispatch an event from the guard. If it ends an action, send the next action of that resource."""
+        skipped = []
+        if isinstance(event, Ran | Stopped) and event.number in self._executing:
+            queue = self._executing.pop(event.number)
+            finished = queue.popleft()
+            assert finished.number == event.number, "the guard executes only the first request of a queue"
+            if isinstance(event, Stopped) and not event.problem:
+                skipped = [one for one in queue if one.action in _FOR_RUNNING_RESOURCES]
+                for one in skipped:
+                    queue.remove(one)
+            if queue:
+                self._send_first(queue)
+        self._dispatch(event)
+        for one in skipped:
+            self._dispatch(Ran(one.number, ocf.NOT_RUNNING, False, ""))
+
+    def clear(self) -> None:
+        """Forget all requests, because the guard has stopped everything and does not answer them."""
+        self._queues.clear()
+        self._executing.clear()
+
+    def _submit(self, queue: deque[_Request], request: _Request) -> None:
+        queue.append(request)
+        if len(queue) == 1:
+            self._send_first(queue)
+
+    def _send_first(self, queue: deque[_Request]) -> None:
+        self._executing[queue[0].number] = queue
+        queue[0].send()

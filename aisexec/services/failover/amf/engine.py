@@ -1,0 +1,597 @@
+"""The AMF service: connects the layers of this package to the executive. See docs/internals/amf.md."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence, Set
+from functools import partial
+from typing import ClassVar, cast
+
+from aisexec.config.types.cluster import Cluster
+from aisexec.config.types.options import ExecutiveOptions
+from aisexec.services.base.calls import request_table, with_client_state
+from aisexec.services.base.exchange import STATE_HEAD, Version
+from aisexec.services.base.outbox import Outbox
+from aisexec.services.base.programs import Clean, ProgramEvent, Resumed, StopFailed
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.corosync.watchdog.engine import Wd
+from aisexec.services.data.evt.engine import Evt
+from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf import codec
+from aisexec.services.failover.amf.admin.commands import Commands
+from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
+from aisexec.services.failover.amf.admin.notifications import Notifications
+from aisexec.services.failover.amf.admin.operations import apply_command
+from aisexec.services.failover.amf.admin.outages import Outages
+from aisexec.services.failover.amf.api.attribute_requests import AttributeRequests
+from aisexec.services.failover.amf.api.requests import Requests
+from aisexec.services.failover.amf.api.tracking import Tracking
+from aisexec.services.failover.amf.cluster.coordinator import Coordinator
+from aisexec.services.failover.amf.cluster.failback import FailbackTimers
+from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
+from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.supervisor import RESTARTED, Supervisor
+from aisexec.services.failover.amf.cluster.sync import TableSync
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.codec import Function
+from aisexec.services.failover.amf.health.observer import Observer
+from aisexec.services.failover.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
+from aisexec.services.failover.amf.messages import (
+    LOW_32_BITS,
+    SERVICE,
+    AdminCommand,
+    AdminState,
+    AgentNotified,
+    AmfMessage,
+    Continue,
+    DaemonRestarting,
+    EnterPhase,
+    FitnessReport,
+    Go,
+    Hello,
+    LeaseConfirmed,
+    MismatchIdle,
+    NodeIdle,
+    NodeLeaving,
+    NodeRunning,
+    NotifyAgents,
+    OrphansStopped,
+    ReleaseNode,
+    ReleaseUnit,
+    ReloadApplied,
+    RenewLease,
+    ReplicaReport,
+    RestoreAttribute,
+    SetAttribute,
+    SnapshotEntry,
+    UnitFailed,
+    UnitReport,
+)
+from aisexec.services.failover.amf.names import describe_entity, in_words, units_of
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.node_fitness import NodeFitness
+from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.admin_state import restore_admin_state
+from aisexec.services.failover.amf.table.assignments import require_confirmations_again
+from aisexec.services.failover.amf.table.fitness import apply_fitness, forget_fitness
+from aisexec.services.failover.amf.table.preferences import forget_preferences
+from aisexec.services.failover.amf.table.records import Phase
+from aisexec.services.failover.amf.table.reload import migrate
+from aisexec.services.failover.amf.table.scheduler import schedule
+from aisexec.services.failover.amf.table.stamps import Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
+from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
+
+
+class Amf(Service):
+    """Routes the executive's events and delivered messages to the parts of AMF on this node."""
+
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec availability management framework B.01.01"
+    subsystem: ClassVar[str] = "AMF"
+    socket: ClassVar[str | None] = SERVICE_NAME
+    syncs: ClassVar[bool] = True
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
+        quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
+        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable)
+
+    def __init__(
+        self,
+        context: Context,
+        publisher: Evt,
+        ledger: Ledger,
+        watchdog: Wd,
+        quorum: Quorum,
+        durable: Durable | None,
+    ) -> None:
+        super().__init__(context)
+        send = self._send
+        self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
+        self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
+        self.local = local = LocalUnits(
+            context, status.table, send, self._on_local_change, lambda: status.is_guard_ready
+        )
+        self._fitness = NodeFitness(
+            local.host, local.neighbours, lambda: status.synchronised and status.participates
+        )
+        self.sync = sync = TableSync(context, status)
+        self._takeover = takeover = Takeover(local, status, send, ledger, self._on_ledger_changed)
+        self._ledger = ledger
+        self._awaits_ledger = False
+        """True from the end of synchronisation until the ledger knows whether the ring has a term."""
+        ledger.subscribe(self._on_ledger_changed)
+        self._handshake = handshake = Handshake(
+            context, status, ledger, lambda: self._coordinator.announce_claim()
+        )
+        self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
+        self._service_lease = self._supervisor.service_lease
+        self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
+        self._maintenance = self._supervisor.maintenance
+        self._coordinator = Coordinator(context, status, send, sync, takeover, handshake, self._service_lease)
+        self._replicas = ReplicaKeeper(
+            status,
+            send,
+            local,
+            ledger,
+            lambda: self._attributes.save(),
+            lambda: self._attributes.acknowledge(),
+        )
+        self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
+        self._tracking = Tracking(context, status)
+        self._requests = Requests(context, local, self._tracking, send)
+        self.health = Observer(context, status, ledger, quorum, durable, self._runs_here)
+        """The health model, for status, metrics and alerts."""
+        self._dlm_fencing = DlmFencing(context, status, takeover)
+        self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
+        self._notifications = Notifications(context, publisher)
+        self._outages = Outages(context)
+        self._failback = FailbackTimers(context, status, send)
+        self._clients: dict[int, Client] = {}
+        self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
+        """Called after each message with the units whose assignments have changed, or None for all."""
+        self.on_unit_failed: Callable[[int], None] = lambda unit: None
+        """Called when a unit of this node has failed and has stopped."""
+
+    @property
+    def table(self) -> Table:
+        """The replicated table."""
+        return self.status.table
+
+    def _runs_here(self, group: int) -> bool:
+        config = self.table.ties.units.get((group, self.context.nodeid))
+        claim = None if config is None else self.local.runners[config.number].unit.claim
+        return claim is not None and not claim.standby
+
+    def counters(self) -> Mapping[str, int]:
+        table = self.table
+        enabled = (one for group in table.cluster.groups if group.enabled for one in group.instances)
+        return {
+            "services": len(table.cluster.instances),
+            "services_without_active": sum(not table.actives(one) for one in enabled),
+            "assignments": sum(map(len, table.assignments)),
+            "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
+            "units_failed": sum(bool(unit.fault) for unit in table.units),
+            "restarts": self.local.restarts,
+            "failovers": table.failovers,
+            "switchovers": table.switchovers,
+            "commands_failed": self.local.commands_failed,
+            "healthchecks_late": self._requests.healthchecks_late,
+            "takeover_ms_last": round(1000 * self._outages.last),
+            "takeover_ms_max": round(1000 * self._outages.longest),
+            "lease_ms_left": round(1000 * self._service_lease.lease.seconds_left),
+        }
+
+    # Clients and the guard.
+
+    def requests(self) -> Mapping[int, Request]:
+        handlers = {**self._commands.handlers(), **self._requests.handlers()}
+        handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
+        find_client = self._clients.__getitem__
+        bound = {
+            number: with_client_state(self.context, find_client, one) for number, one in handlers.items()
+        }
+        return request_table(bound, CALLS)
+
+    def on_connected(self, client: Client) -> None:
+        self._clients[client.id] = client
+
+    def on_disconnected(self, client: Client) -> None:
+        del self._clients[client.id]
+        self._requests.on_disconnected(client)
+        self._attributes.on_disconnected(client)
+        self._commands.pending.on_disconnected(client.id)
+
+    def start(self) -> None:
+        self._supervisor.on_start()
+
+    def on_guard_event(self, event: ProgramEvent) -> None:
+        if isinstance(event, Resumed):
+            self._supervisor.on_guard_resumed(event)
+        elif isinstance(event, Clean):
+            self._supervisor.on_guard_clean(event)
+            self._attributes.forget_transient()
+        elif not isinstance(event, StopFailed):
+            self.local.on_guard_event(event)
+        if isinstance(event, Resumed | Clean):
+            self._takeover.stop_times.read()
+        self._self_fencing.after_guard_event(event)
+        if isinstance(event, Resumed | Clean):
+            self._fitness.on_guard_ready()
+        self._supervisor.after_guard_event()
+
+    def _on_local_change(self) -> None:
+        self._takeover.on_local_change()
+        self._supervisor.report_if_due()
+        self._supervisor.repeat_hello_if_sure()
+
+    def on_leaving(self) -> bool:
+        return self._supervisor.leave()
+
+    @property
+    def is_stopping_processes(self) -> bool:
+        return self._supervisor.is_stopping
+
+    @property
+    def stop_timeout(self) -> float:
+        return self.local.stop_timeout
+
+    # Sending.
+
+    def _send(self, message: AmfMessage) -> None:
+        data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
+        self._outbox.submit([data], safe=True)
+
+    @property
+    def wants_token(self) -> bool:
+        return self._outbox.waits_for_room
+
+    def on_token_passed(self) -> None:
+        if self._outbox.waits_for_room:
+            self._outbox.flush()
+
+    # Delivered messages.
+
+    def messages(self) -> Mapping[int, Message]:
+        table = {int(one): Message(partial(self._on_message, one), codec.AMF_OP.size) for one in Function}
+        table[Function.STATE] = Message(self.sync.on_state, STATE_HEAD.size)
+        return table
+
+    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        time, digest = codec.decode_stamp(data)
+        same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
+        if function is Function.CLEAN and not (self.status.participates and is_present):
+            self._on_report_across_mismatch(sender, codec.decode(function, data))
+        if function is Function.CONTINUE:
+            self._note_report(sender, codec.decode(function, data))
+        if not self.status.participates:
+            if same_file and is_present:  # the other nodes have switched to this node's file
+                self.sync.request_comparison()
+        elif same_file:
+            message = codec.decode(function, data)
+            if self.table.dirty_groups or not isinstance(message, RenewLease):
+                self._ledger.on_table_changed()
+            try:
+                self._apply(sender, message, time)
+            except LookupError:
+                raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
+            self._after_message()
+        elif is_present:
+            self.sync.request_comparison()
+            self._supervisor.update_mode()
+        else:
+            idle = codec.decode(function, data)
+            if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
+                self._handshake.on_hello(sender, Hello(idle.ring & LOW_32_BITS))
+
+    def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
+        """Tell the ledger of a leave message, which names no entity and so is true under any amf.conf."""
+        if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
+            self._ledger.leave(sender, Use.SERVICES)
+            if sender == self.context.nodeid:
+                self._supervisor.on_report_delivered(message)
+
+    def _note_report(self, sender: int, message: AmfMessage) -> None:
+        """Tell the ledger that a member hides no services. Mismatched nodes need to know that, too."""
+        ring = self.status.ring_seq
+        is_sure = isinstance(message, Hello) and not message.unsure and message.ring == ring & LOW_32_BITS
+        is_idle = isinstance(message, MismatchIdle) and message.ring == ring
+        if is_idle or (is_sure and sender in self.table.present):
+            self._ledger.on_reported({sender})
+
+    def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
+        """Pass a message to its handler. `Continue` has none."""
+        match message:
+            case RenewLease() if sender == self.context.nodeid:
+                self._service_lease.lease.on_renewed(message.serial)
+            case Go():
+                self._coordinator.on_go(sender, message)
+            case EnterPhase():
+                self._coordinator.on_enter_phase(message)
+            case ReleaseNode():
+                self._outages.lost_at = self._coordinator.on_release_node(message, time)
+            case ReleaseUnit():
+                self._outages.lost_at = self._coordinator.on_release_unit(message, time)
+            case NodeIdle() | NodeLeaving() | NodeRunning() if message.ring == self.status.ring_seq:
+                self._on_node_report(sender, message, time)
+            case _ if isinstance(message, UnitReport):
+                updates.apply_report(self.table, message, sender, time)
+                self.local.on_report_delivered(sender, message)
+                if isinstance(message, UnitFailed) and sender == self.context.nodeid:
+                    self._fitness.on_unit_failed(message.unit)
+                    self.on_unit_failed(message.unit)
+            case _:
+                self._apply_other(sender, message, time)
+
+    def _apply_other(self, sender: int, message: AmfMessage, time: int) -> None:
+        match message:
+            case Hello():
+                self._supervisor.on_hello(sender, message)
+            case DaemonRestarting():
+                self._ledger.on_restart_announced(sender)
+            case LeaseConfirmed():
+                self._maintenance.on_lease_confirmed(sender, message)
+            case ReloadApplied():
+                self._supervisor.barrier.on_applied(sender)
+            case OrphansStopped():
+                updates.clear_orphans(self.table, message.instance, sender)
+            case FitnessReport():
+                apply_fitness(self.table, message, sender, time)
+                self._fitness.on_delivered(sender, message)
+            case AdminCommand():
+                self._on_admin_command(sender, message, time)
+            case AdminState():
+                self._on_admin_state(sender, message)
+            case SetAttribute() | RestoreAttribute():
+                self._attributes.on_delivered(sender, message, time)
+            case ReplicaReport():
+                self._replicas.on_report(sender, message)
+            case NotifyAgents():
+                self.local.on_notify_agents(message)
+            case AgentNotified():
+                self.local.on_agent_notified(sender, message)
+
+    def _after_message(self) -> None:
+        """Schedule the changed groups, update local units to match the table, and publish the changes."""
+        table, is_coordinator = self.table, self.status.is_coordinator
+        had_backlog = bool(table.dirty_groups)
+        schedule(table)
+        may_schedule = table.may_assign and table.phase is Phase.WORKING
+        if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
+            self._send(Continue())
+        mode_changed = self._supervisor.update_mode()
+        self._replicas.update()
+        dirty_units, table.dirty_units = table.dirty_units, set()
+        self._supervisor.update_lease()
+        if mode_changed:
+            self._supervisor.reconcile()
+        else:
+            self.local.reconcile(dirty_units)
+        if dirty_units or table.events:
+            self._tracking.notify_changes()
+        self._maintenance.persist_if_changed()
+        self._failback.update()
+        self._outages.update(table)
+        self._notifications.flush(table, publish=is_coordinator)
+        self.on_units_changed(None if mode_changed else dirty_units)
+
+    def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning, time: int) -> None:
+        supervisor, phase, is_own = self._supervisor, self.table.phase, sender == self.context.nodeid
+        if is_own:
+            supervisor.on_report_delivered(message)
+        match message:
+            case NodeLeaving():
+                self._ledger.leave(sender, Use.SERVICES)
+                updates.release_node(self.table, sender, time, "node left")
+            case NodeIdle():
+                updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
+                self._dlm_fencing.on_node_idle(sender)
+                self._coordinator.after_node_report(phase)
+                if is_own:
+                    self.local.resend_reports()  # the registrations of external components were erased
+                    supervisor.repeat_hello_if_sure()
+            case NodeRunning():
+                updates.adopt_running(self.table, sender, message.units, time)
+                if is_own:
+                    self.local.on_claim_delivered()
+                    self._attributes.resend()  # this node's transient attributes were erased
+                    supervisor.report_if_due()  # the claimed units may have stopped in the meantime
+                    supervisor.repeat_hello_if_sure()
+                    self._service_lease.update_maintenance()
+                self._coordinator.after_node_report(phase)
+
+    def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
+        # A node that is being cut off must not end up with newer commands than those given with quorum.
+        # But a node without a quorum provider applies every command, so the members of its ring have to.
+        counts = self._ledger.accepts_commands or not self.table.all_have_ledger
+        if sender == self.context.nodeid:
+            self._commands.pending.on_delivered(command, applied=counts)
+        if not counts or not apply_command(self.table, command, time):
+            return
+        self._on_admin_state_changed()
+        what = f"{in_words(command.operation)} {describe_entity(self.table.cluster, command.target)}"
+        self.context.log(LOG_NOTICE, f"Administrative command from node {sender}: {what}")
+        if command.operation is Operation.PROMOTE_WITH_DATA_LOSS:
+            self._replicas.on_data_loss_accepted(command.target.number)
+        if command.operation is Operation.RESTART:
+            self.local.restart(units_of(self.table.cluster, command.target))
+
+    def _on_admin_state(self, sender: int, message: AdminState) -> None:
+        table = self.table
+        had_commands, before = bool(table.admin_time), (table.admin, table.maintenance)
+        if restore_admin_state(table, message.content):
+            if had_commands and before != (table.admin, table.maintenance):
+                text = f"Adopted the newer locks and maintenance settings of node {sender}"
+                self.context.log(LOG_WARNING, text)
+            self._on_admin_state_changed()
+
+    def _on_admin_state_changed(self) -> None:
+        self._maintenance.persist()
+        self._service_lease.update_maintenance()
+        self._takeover.update_ledger()
+        self._coordinator.restart_startup_timer()
+
+    # Quorum, lost nodes and reloads.
+
+    def _on_ledger_changed(self) -> None:
+        self._takeover.reverted.on_ledger_changed(self._takeover.lost)
+        if self._awaits_ledger:
+            self.on_synchronised()
+        self._coordinator.announce_claim()
+        self._takeover.release()
+        self._replicas.update()  # its report names the term, and this node may get quorum after the others
+        must_limit = self._service_lease.is_unlimited and self._takeover.may_be_replaced
+        if must_limit or (self.status.synchronised and self.table.maintenance):
+            self._service_lease.update_maintenance()
+        if self.status.synchronised and self._ledger.wants_unleased and not self.table.maintenance:
+            self._supervisor.update_lease()
+
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        if new.amf != self.table.cluster:
+            self._reload(new.amf)
+        self._on_ledger_changed()
+
+    def on_definitions_changed(self) -> None:
+        self._reload(self.context.options.amf, is_agreed=True)
+        self.sync.restart_if_running()
+        self._on_ledger_changed()
+
+    def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
+        """Switch to another amf.conf, at the same position in the message order on all nodes.
+
+        Every node drops the messages in flight, which carry the old digest, so their senders repeat them.
+        """
+        status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
+        status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
+        self._ledger.on_table_changed()
+        self.sync.on_reload()
+        self._takeover.on_reload()
+        self._takeover.update_ledger()
+        supervisor.barrier.on_reload()
+        self._attributes.fail_pending_writes()
+        self._commands.pending.on_reload()
+        self.local.load(table)
+        self._takeover.stop_times.read()
+        self._fitness.load()
+        self._replicas.on_reload()
+        supervisor.on_reload()
+        self._outages.clear()
+        self.local.resend_reports()
+        if not status.participates or table.mismatched:
+            self.sync.request_comparison()
+        self._coordinator.restart_startup_timer()
+        supervisor.reconcile()
+        self._fitness.report_all()
+        if status.synchronised:
+            if not (table.may_assign and has_all_hellos):
+                supervisor.send_hello()  # the coordinator may be waiting for it
+            self._attributes.resend()
+            self._send(Continue())  # its digest also shows the other nodes which file this one has
+
+    # Membership changes and synchronisation.
+
+    def on_ring_lost(self) -> None:
+        self.health.is_ring_lost = True
+
+    def on_configuration(self, change: Configuration) -> None:
+        self.health.is_ring_lost = False
+        self._dlm_fencing.on_configuration(change)
+        # From the transitional configuration on, members may deliver different messages, so units hold still.
+        self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
+        self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_have_ledger
+        if not self.status.participates:
+            self._ledger.on_unreported(self.table.present)
+        if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
+            self.context.machine.programs.announce()
+        self._supervisor.reconcile()
+
+    def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
+        self._outbox.closed = True
+        self.status.ring_seq = ring_id.seq
+        self._supervisor.readoption.on_new_ring()
+        self._supervisor.mismatch.on_new_ring()
+        self._handshake.on_new_ring()
+        self.sync.start(ring_id.seq, trans)
+
+    def sync_process(self) -> bool:
+        return self.sync.send_state()
+
+    def sync_activate(self) -> None:
+        status, table, known = self.status, self.table, self.table.present
+        current = self._ledger.with_current_services
+        winner, merged, table.present, status.participates = self.sync.agree(current)
+        # The members agree on this even without a term, which is not true of the ledger's protocol level.
+        table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
+        if merged and winner is not None:
+            self._merge(winner)
+        if not table.all_have_ledger:
+            table.admin_stamps = Stamps(table.admin_time)
+            forget_preferences(table)
+        if merged or not table.all_have_ledger:
+            forget_fitness(table)
+        self._fitness.forget_reports()
+        self.sync.finish()
+        if not table.cluster.units:  # an idle member has said so in the ledger's hello, and sends no other
+            self._ledger.on_reported(set(self.context.members) - self._ledger.busy_members)
+        may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
+        awaited = table.present | table.mismatched if may_be_stale else set()
+        self._handshake.start(awaited)
+        table.may_assign = False
+        self.local.host.notifier.on_membership(table.present)
+        self._replicas.on_new_ring()
+        table.mark_all_groups()
+        if len(table.present) > 1 or table.present != known:  # rule RETAIN
+            updates.lift_retention(table)
+        self._supervisor.mismatch.on_agreement()
+        if not status.participates:
+            self._supervisor.void_assignments("amf.conf mismatch")
+            self._attributes.fail_pending_writes()
+        may_run_services = {nodeid for nodeid, node in table.nodes.items() if node.ready}
+        may_run_services.update(*table.orphans.values())
+        lost = (may_run_services | (set() if merged else self._takeover.lost)) - table.present
+        if not self._ledger.has_provider:
+            for nodeid in sorted(lost):
+                updates.release_node(table, nodeid, self.context.wall_time, "node lost")
+        self._takeover.on_new_ring(lost if self._ledger.has_provider else set())
+
+    def _merge(self, winner: Version[SnapshotEntry]) -> None:
+        """Adopt the winning table if this node had another, and repeat what that table may lack."""
+        status, adopts = self.status, self.context.nodeid not in winner.members
+        if status.participates and adopts:
+            try:
+                codec.restore(self.table, winner.entries)
+            except (ValueError, LookupError) as error:
+                status.participates = False
+                text = f"Cannot use the service state received from the other nodes: {error!r}"
+                self.context.log(LOG_ERR, f"{text}; this node runs no services in this ring")
+            self._supervisor.on_table_adopted()
+        if status.participates:
+            self._maintenance.send_newer_admin_state()
+        require_confirmations_again(self.table)
+        self.table.troubles.clear()  # snapshots omit them, so the units report them again
+        self.local.resend_reports()
+
+    def on_synchronised(self) -> None:
+        # Reports that were held back must follow `Go`, which decides what a partition keeps.
+        self._awaits_ledger = self._ledger.is_deciding
+        if self._awaits_ledger:
+            return
+        self.status.synchronised = True
+        self._outbox.closed = False
+        self._fitness.report_all()  # before the hello, which lets the coordinator assign work
+        if self.table.cluster.units or self.context.nodeid in self._ledger.busy_members:
+            self._supervisor.send_hello()
+        self._coordinator.announce_claim()
+        self._attributes.resend()
+        self._replicas.update()
+        self._supervisor.barrier.on_synchronised()
+        self._outbox.flush()
+        self._supervisor.reconcile()
+        self._service_lease.update_maintenance()

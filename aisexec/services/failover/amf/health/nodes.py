@@ -1,0 +1,54 @@
+"""The health of nodes."""
+
+from __future__ import annotations
+
+from aisexec.services.failover.amf.health.view import Absence, View, confirm_off_step
+from aisexec_ipc.health import NodeHealth, NodeState, Release
+from aisexec_ipc.layouts.amf import Entity
+
+
+def node_health(view: View, nodeid: int) -> NodeHealth:
+    """Return the health of a node."""
+    if nodeid in view.absences:
+        return _of_absent_node(view, nodeid, view.absences[nodeid])
+    table, name = view.table, view.names[nodeid]
+    state, reason, step = NodeState.ONLINE, "", ""
+    if table.is_in_maintenance(nodeid):
+        state, reason = NodeState.MAINTENANCE, "Nothing is started, stopped or moved on it."
+        step = maintenance_step(view, nodeid)
+    elif (Entity.NODE, nodeid) in table.admin:
+        state, reason = NodeState.STANDBY, "An operator has barred it from running services."
+        step = f"To use it again, run: aisctl node unstandby {name}"
+    fault = table.nodes[nodeid].fault if nodeid in table.nodes else ""
+    if nodeid in table.mismatched:
+        reason = "Its amf.conf differs from the cluster's, so it runs no services."
+        step = "Give all nodes the same amf.conf with: aisctl config apply FILE"
+    elif fault:
+        reason = f"It has failed and gets no services: {fault}."
+        step = f"Remove the cause, and run: aisctl node clear {name}"
+    return NodeHealth(name, nodeid, state, reason, step, has_fault=bool(fault) or nodeid in table.mismatched)
+
+
+def maintenance_step(view: View, nodeid: int) -> str:
+    """Return the advice for a node that is in maintenance."""
+    scope = "" if 0 in view.table.maintenance else f" {view.names[nodeid]}"
+    return f"When the work is done, run: aisctl maintenance off{scope}"
+
+
+def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
+    name, risky = view.names[nodeid], False
+    state, step = NodeState.LOST, f"Check the power, the network and the daemon of {name}."
+    if not view.quorate:
+        state, reason = NodeState.UNKNOWN, "It cannot be reached from this node, and may be running services."
+    elif absence.is_off:
+        state, step = NodeState.OFF, f"Start {name} or its daemon."
+        reason = "It has left cleanly, has been fenced or confirmed off, or has not joined yet."
+    elif absence.awaited:
+        reason = f"It does not answer, and may be running services. A takeover waits for {absence.awaited}."
+        if risky := absence.release is not Release.TIME:
+            step = confirm_off_step(name)
+    elif view.may_run_twice:
+        reason = "It does not answer. If it is only cut off, it runs the services too (split brain)."
+    else:
+        reason = "It does not answer, and holds no services."
+    return NodeHealth(name, nodeid, state, reason, step, risky, absence.since)

@@ -1,0 +1,149 @@
+"""Collects what this node knows into a `View`, and applies the health model to it. It changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+from typing import Final
+
+from aisexec.config.types.cluster import Instance
+from aisexec.services.base.service import Context
+from aisexec.services.configuration.definitions.warning import WARNING_KEY
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.health.nodes import node_health
+from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.health.view import Absence, View
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.policy import POLICY_WARNING_KEY
+from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
+
+WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
+
+
+class Observer:
+    """The health of the cluster as this node sees it. See `View` for `runs_here`."""
+
+    def __init__(
+        self,
+        context: Context,
+        status: NodeStatus,
+        ledger: Ledger,
+        quorum: Quorum,
+        durable: Durable | None,
+        runs_here: Callable[[int], bool],
+    ) -> None:
+        self._context = context
+        self._status = status
+        self._ledger = ledger
+        self._quorum = quorum
+        self._durable = durable
+        self._runs_here = runs_here
+        self.is_ring_lost = False
+        """True from the start of a membership change until the next configuration."""
+
+    def cluster(self, instances: Iterable[Instance] | None = None) -> ClusterHealth:
+        """Return the cluster's health with the given services, by default all.
+
+        The time grows with the number of their units, so a caller in a large cluster asks in batches.
+        """
+        view, name = self.view(), self._context.map.text("totem.cluster_name") or "cluster"
+        instances = view.table.cluster.instances if instances is None else instances
+        return ClusterHealth(
+            name,
+            view.names[view.nodeid],
+            view.quorate,
+            tuple(node_health(view, nodeid) for nodeid in sorted(view.names)),
+            tuple(service_health(view, instance) for instance in instances),
+            self._durable_health(view),
+            tuple(self._warnings(view)),
+        )
+
+    def view(self) -> View:
+        """Return what this node knows now."""
+        context, ledger, status = self._context, self._ledger, self._status
+        members = {context.nodeid, *context.members}
+        nodes = {*context.options.addresses, *status.table.nodes, *members}
+        if context.options.learns_nodes:  # after a restart, only the ledger knows of the absent nodes
+            nodes |= {*context.options.learned, *filter(ledger.is_awaited, ledger.memory.deadlines)} - {0}
+        names = {nodeid: ledger.name_of(nodeid) for nodeid in nodes}
+        names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
+        is_synchronised = status.synchronised and not self.is_ring_lost
+        # While the ledger decides, it has no term although the ring may well have quorum.
+        has_term = context.quorate and (ledger.is_deciding or ledger.term is not None)
+        is_unfenced_pair = ledger.is_two_node and not ledger.is_fence_required_here
+        may_run_twice = not ledger.has_provider or (is_unfenced_pair and ledger.may_be_replaced(Use.SERVICES))
+        return View(
+            status.table,
+            context.nodeid,
+            names,
+            {nodeid: self._absence(nodeid) for nodeid in sorted(nodes - members)},
+            quorate=has_term or not ledger.has_provider,
+            is_synchronised=is_synchronised,
+            participates=status.participates,
+            may_run_twice=may_run_twice,
+            survives=cache(lambda nodeid: self.may_act_without({nodeid})),
+            runs_here=self._runs_here,
+        )
+
+    def may_act_without(self, lost: Iterable[int]) -> bool:
+        """Return True if the other members would have a term, by the rules of votequorum and the ledger."""
+        survivors = frozenset(self._context.members).difference(lost)
+        return bool(survivors) and self._ledger.would_have_term(survivors, self._quorum.forecast(survivors))
+
+    def release_of(self, nodeid: int) -> Release:
+        """Return what a takeover from a node waits for, or would wait for if the node were lost."""
+        table, ledger = self._status.table, self._ledger
+        # Only the table knows of maintenance on a node without a quorum provider.
+        if ledger.has_provider and table.is_in_maintenance(nodeid):
+            return Release.OPERATOR
+        return ledger.release_of(nodeid)
+
+    def lost_since(self, nodeid: int) -> float | None:
+        """Return the Unix time when an absent node was last in a ring with this one, if it ever was."""
+        context, lost_at = self._context, self._ledger.lost_at(nodeid)
+        return None if lost_at is None else round(context.wall_time / 1e9 - (context.now - lost_at), 3)
+
+    def _absence(self, nodeid: int) -> Absence:
+        ledger, since = self._ledger, self.lost_since(nodeid)
+        if ledger.term is None:
+            return Absence(since, awaited="the new membership" if ledger.has_provider else "")
+        is_off = ledger.has_left(nodeid, Use.SERVICES)
+        is_unleased = self._status.table.runs_without_lease(nodeid) and not ledger.has_ledger(nodeid)
+        if is_off or (ledger.is_released(nodeid, Use.SERVICES) and not is_unleased):
+            return Absence(since, is_off)
+        release = self.release_of(nodeid)
+        # The ledger's phrase may end with advice, which the model gives as the next step instead.
+        awaited = ledger.describe_wait(nodeid, Use.SERVICES).partition("; if ")[0]
+        return Absence(since, False, "an operator" if release is Release.OPERATOR else awaited, release)
+
+    def _durable_health(self, view: View) -> DurableHealth:
+        durable, keys = self._durable, self._context.map
+        if durable is None:
+            return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
+        if not view.is_synchronised and view.quorate:
+            return DurableHealth(Health.UNKNOWN, "The membership is changing.", "Ask again in a few seconds.")
+        awaited, disk_error = keys.text(AWAITED_KEY), keys.text(DISK_KEY)
+        if durable.is_unavailable and self._context.quorate and not (awaited or disk_error):
+            reason = "The members have not yet agreed on durable state."
+            return DurableHealth(Health.UNKNOWN, reason, "If this lasts, see the daemon's log.")
+        is_open = durable.accepts_changes if durable.is_writable else not durable.is_unavailable
+        return durable_health(awaited, disk_error, quorate=self._context.quorate, is_open=is_open)
+
+    def _warnings(self, view: View) -> Iterator[str]:
+        yield from filter(None, map(self._context.map.text, WARNING_KEYS))
+        table, ledger = view.table, self._ledger
+        if not (view.quorate and view.is_synchronised and table.cluster.units):
+            return
+        hosts = (one for one in table.nodes if one in table.present and not table.runs_without_lease(one))
+        manual = [one for one in hosts if view.survives(one) and ledger.release_of(one) is Release.OPERATOR]
+        if manual and len(table.present) > 1:
+            yield (
+                f"If {' or '.join(view.names[one] for one in manual)} crashes, its services fail over only"
+                " after `aisctl node confirm-off`. Configure fencing to make that automatic."
+            )
+        if not table.all_have_ledger and ledger.has_provider:
+            yield "A member has no quorum provider, so links and failing checks may go unreported."

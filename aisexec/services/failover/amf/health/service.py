@@ -1,0 +1,340 @@
+"""The health of one service. The rules are tried in order, and the first that has a verdict decides."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
+from aisexec.services.failover.amf.health.nodes import maintenance_step
+from aisexec.services.failover.amf.health.targets import reachable, remedy, takeover_problem
+from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step
+from aisexec.services.failover.amf.messages import FIT, Shortfall
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
+from aisexec.services.failover.amf.table.state import Table, has_single_active
+from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
+from aisexec_ipc.layouts.amf import Entity, Presence
+
+NOT_BY_HAND: Final = "Do not start it by hand."
+SEE_WHY: Final = "See: aisctl service why"
+
+
+def service_health(view: View, instance: Instance) -> ServiceHealth:
+    """Return the health of a service."""
+    return _Service(view, instance).health()
+
+
+def _seconds(nanoseconds: Iterable[int]) -> float | None:
+    return max(nanoseconds, default=0) / 1e9 or None
+
+
+def _is_switched_off(table: Table, group: Group, instances: Iterable[int]) -> bool:
+    """Return True if amf.conf or an operator has stopped these instances of a group."""
+    admin = table.admin
+    return (
+        not group.enabled
+        or (Entity.CLUSTER, 0) in admin
+        or (Entity.GROUP, group.number) in admin
+        or all((Entity.INSTANCE, one) in admin for one in instances)
+        or all((Entity.UNIT, one) in admin for one in group.units)
+    )
+
+
+class _Service:
+    """The rules, with the facts about one service that they share."""
+
+    def __init__(self, view: View, instance: Instance) -> None:
+        self.view, self.instance = view, instance
+        self.table = table = view.table
+        self.group = table.cluster.groups[instance.group]
+        self.assignments = table.assignments[instance.number]
+        self.units = [table.cluster.units[number] for number in self.group.units]
+        self.present = [unit for unit in self.units if not unit.nodeid or unit.nodeid in table.present]
+        self.holders = [unit for unit in self.present if self._may_be_active(unit)]
+        """The members' units that may be doing the work."""
+        confirmed = table.actives(instance.number)
+        self.active = [unit for unit in self.holders if unit.number in confirmed]
+        self.why = f"{SEE_WHY} {instance.label}"
+
+    def _may_be_active(self, unit: Unit) -> bool:
+        return unit.number in self.assignments and self.assignments[unit.number].may_be_active
+
+    def health(self) -> ServiceHealth:
+        view, name = self.view, self.instance.label
+        if verdict := self._out_of_sight():
+            here = (view.names[view.nodeid],) * view.runs_here(self.group.number)
+            state, reason, step, risky, since, in_transition = verdict
+            return ServiceHealth(name, state, reason, step, risky, since, here, (), in_transition)
+        spares = [unit for unit in self.units if unit not in self.active]
+        problems = {unit.number: takeover_problem(self.table, unit) for unit in spares}
+        state, reason, step, risky, since, in_transition = (
+            self._runs_twice()
+            or self._cannot_stop()
+            or self._on_lost_node()
+            or self._stopped_on_purpose()
+            or self._not_running()
+            or self._broken()
+            or self._unprotected(spares, problems)
+            or self._impaired()
+            or Verdict(Health.HEALTHY)
+        )
+        if since is None and state in (Health.HEALTHY, Health.DEGRADED):
+            since = _seconds(self.assignments[unit.number].since for unit in self.active)
+        ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
+        standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
+        places = self._nodes(self.active), self._nodes(standby)
+        return ServiceHealth(name, state, reason, step, risky, since, *places, in_transition)
+
+    def _nodes(self, units: Iterable[Unit]) -> tuple[str, ...]:
+        hosts = (nodeid for unit in units for nodeid in sorted(self.table.hosts(unit)))
+        return tuple(dict.fromkeys(self.view.names.get(nodeid) or str(nodeid) for nodeid in hosts))
+
+    def _where(self, units: Iterable[Unit]) -> str:
+        return abbreviate([unit.label for unit in units])
+
+    def _lost_since(self, nodes: Iterable[int]) -> float | None:
+        absences = (self.view.absences[one] for one in nodes if one in self.view.absences)
+        return max((one.since for one in absences if one.since), default=None)
+
+    # What this node cannot know.
+
+    def _out_of_sight(self) -> Verdict | None:
+        view, table = self.view, self.table
+        if not view.is_synchronised:
+            reason = "The membership is changing."
+            return Verdict(Health.UNKNOWN, reason, "Ask again in a few seconds.", in_transition=True)
+        if not view.participates:
+            reason = "This node's amf.conf differs from the cluster's, so it does not know what runs."
+            return Verdict(Health.UNKNOWN, reason, f"{NOT_BY_HAND} Run aisctl status on another node.")
+        if not view.quorate:
+            others = view.named(view.absences) or "the other nodes"
+            here = "still runs" if view.runs_here(self.group.number) else "is not running"
+            reason = f"This node has no quorum. The service {here} here; its state on {others} is unknown."
+            step = f"{NOT_BY_HAND} Run aisctl status on {others}, or reconnect this node."
+            return Verdict(Health.UNKNOWN, reason, step, since=self._lost_since(view.absences))
+        if not table.may_assign:
+            reason = "The members are finding out what runs."
+            return self._awaits(view.absences) or Verdict(Health.UNKNOWN, reason, in_transition=True)
+        return None
+
+    def _awaits(self, nodes: Iterable[int]) -> Verdict | None:
+        """Return the verdict on a service that may be running on these absent nodes, if any is awaited."""
+        absences = self.view.absences
+        awaited = [one for one in nodes if one in absences and absences[one].awaited]
+        if not awaited:
+            return None
+        slowest = max(awaited, key=lambda one: absences[one].release)
+        _, _, what, release = absences[slowest]
+        reason = f"It may be running on {self.view.named(awaited)} (node lost). A takeover waits for {what}."
+        risky = release is not Release.TIME
+        step = f"{NOT_BY_HAND} {confirm_off_step(self.view.names[slowest])}" if risky else NOT_BY_HAND
+        since = self._lost_since(awaited)
+        return Verdict(Health.UNKNOWN, reason, step, risky, since, release is not Release.OPERATOR)
+
+    def _on_lost_node(self) -> Verdict | None:
+        if self.active:
+            return None
+        table, number = self.table, self.instance.number
+        nodes = {unit.nodeid for unit in self.units if unit not in self.holders and self._may_be_active(unit)}
+        nodes |= table.orphans.get(number, set())
+        if table.phase is Phase.GATHERING or (table.retained is not None and number not in table.retained):
+            nodes |= {one for one in table.nodes_of(self.group) if one and not table.nodes[one].ready}
+        if not nodes or (self.holders and not has_single_active(self.group)):
+            return None
+        reason = f"It may be running on {self.view.named(nodes)}, which has not yet reported what it runs."
+        return self._awaits(nodes) or Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
+
+    # Services that do not work.
+
+    def _runs_twice(self) -> Verdict | None:
+        if len(self.holders) < 2 or not has_single_active(self.group):
+            return None
+        reason = f"It may be running twice, on {self._where(self.holders)}, which can corrupt its data."
+        planned = self.table.plan[self.instance.number]
+        extra = self._where(unit for unit in self.holders if planned.get(unit.number) is not ACTIVE)
+        return Verdict(Health.FAILED, reason, f"Stop it by hand on {extra or 'all nodes but one'}.")
+
+    def _cannot_stop(self) -> Verdict | None:
+        for unit in self.present:
+            state = self.table.units[unit.number]
+            if state.presence is Presence.TERMINATION_FAILED:
+                is_served = any(other is not unit for other in self.active)
+                step = f"Remove the cause on {unit.label}; the stop is retried."
+                reason = f"On {unit.label}, {state.note or 'it cannot be stopped'}."
+                health = Health.DEGRADED if is_served else Health.FAILED
+                return Verdict(health, reason, step, since=_seconds([state.since]))
+        return None
+
+    def _stopped_on_purpose(self) -> Verdict | None:
+        table, group, name = self.table, self.group, self.instance.label
+        if not group.enabled:
+            reason, step = "It is disabled in amf.conf.", "To start it, remove 'enabled = no' from amf.conf."
+        elif _is_switched_off(table, group, [self.instance.number]):
+            entity = "--all" if (Entity.CLUSTER, 0) in table.admin else name
+            reason, step = "An operator has stopped it.", f"To start it, run: aisctl service start {entity}"
+        else:
+            needed = () if self.active else reachable(table, group, lambda one: one.beside + one.needs)
+            off = next((one for one in needed if _is_switched_off(table, one, one.instances)), None)
+            if off is None:
+                return None
+            reason, step = f"It needs {off.label}, which is stopped on purpose.", f"Start {off.label}."
+        if not self.holders:
+            return Verdict(Health.STOPPED, reason, step)
+        reason = f"{reason} It has not yet stopped on {self._where(self.holders)}."
+        held = next((unit.nodeid for unit in self.holders if table.is_in_maintenance(unit.nodeid)), None)
+        step = maintenance_step(self.view, held) if held else ""
+        return Verdict(Health.DEGRADED, reason, step, in_transition=not held)
+
+    def _not_running(self) -> Verdict | None:
+        if self.active:
+            return None
+        table, group = self.table, self.group
+        since = _seconds(table.units[unit.number].since for unit in self.present)
+        if paused := [unit.nodeid for unit in self.holders if table.is_in_maintenance(unit.nodeid)]:
+            reason = f"Maintenance has interrupted its start or stop on {self._where(self.holders)}."
+            return Verdict(Health.FAILED, reason, maintenance_step(self.view, paused[0] or self.view.nodeid))
+        if self.holders:
+            return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
+        if table.phase is not Phase.WORKING:
+            return Verdict(Health.FAILED, "It is not running: the cluster is starting.", in_transition=True)
+        if missing := table.missing_dependencies(group):
+            reason = f"It is not running: it starts after {abbreviate(missing)}."
+            step = f"Find out why with: aisctl service why {missing[0]}"
+            return Verdict(Health.FAILED, reason, step, since=since)
+        if verdict := self._lacks_data():
+            return verdict
+        obstacles = {unit.number: next(table.obstacles(unit), "") for unit in self.units}
+        for unit in self.present:
+            if table.is_in_maintenance(unit.nodeid):
+                obstacles[unit.number] = "the node is in maintenance"
+        if not all(obstacles.values()):
+            what = "no replica has been promoted" if self.units[0].replica else "no node has been assigned"
+            return Verdict(Health.FAILED, f"It is not running: {what} yet.", self.why, False, since, True)
+        reason = f"It is not running, and no node can run it ({self._listed(self.units, obstacles)})."
+        return Verdict(Health.FAILED, reason, remedy(self.view, self.units) or self.why, since=since)
+
+    def _progress(self, unit: Unit) -> str:
+        verb = "starting" if self.assignments[unit.number].role is ACTIVE else "stopping"
+        step = self.table.units[unit.number].step
+        slow = unit.components[step.component : step.component + 1] if step else ()
+        return f"It is {verb} on {unit.label}" + (f" (step {short_name(slow[0].name)})." if slow else ".")
+
+    def _lacks_data(self) -> Verdict | None:
+        table, group = self.table, self.group
+        if not table.guards_replicas(group) or not table.record_statuses(group):
+            return None
+        record = table.replica_record(group)
+        usable = [unit for unit in self.present if table.is_in_service(unit)]
+        if not table.is_record_certain(group):
+            awaited = record.contenders - table.present or table.nodes_of(group) - table.present
+        else:
+            awaited = frozenset() if any(one.nodeid in record.current for one in usable) else record.current
+        if not awaited or not usable:
+            return None
+        names, spare = self.view.named(awaited), usable[0].node
+        step = (
+            f"Bring {names} back into service. Only if that is impossible, lose the data that {spare} lacks:"
+            f" aisctl service promote {group.label} {spare} --accept-data-loss"
+        )
+        reason = f"No replica is promoted, because {names} may have newer data."
+        return Verdict(Health.FAILED, reason, step, may_lose_data=True, since=self._lost_since(awaited))
+
+    def _broken(self) -> Verdict | None:
+        """Judge the active units that do not serve. The service has failed if that is true of all."""
+        broken = [verdict for unit in self.active if (verdict := self._outage(unit))]
+        if not broken:
+            return None
+        return broken[0] if len(broken) == len(self.active) else broken[0]._replace(state=Health.DEGRADED)
+
+    def _outage(self, unit: Unit) -> Verdict | None:
+        table = self.table
+        state, trouble = table.units[unit.number], table.troubles.get(unit.number)
+        if trouble is not None and trouble.has_failed and table.is_in_maintenance(unit.nodeid):
+            reason = f"On {unit.label}, {trouble.reason}. Maintenance suspends its restart and its check."
+            step = maintenance_step(self.view, unit.nodeid or self.view.nodeid)
+            return Verdict(Health.FAILED, reason, step, since=_seconds([trouble.since]))
+        if state.presence is Presence.RESTARTING:
+            reason = f"On {unit.label}: {state.note or 'restarting'}."
+            return Verdict(Health.FAILED, reason, self.why, False, _seconds([state.since]), True)
+        if trouble is not None and trouble.has_failed:
+            reason = f"On {unit.label}, {trouble.reason}. It is being stopped."
+            return Verdict(Health.FAILED, reason, self.why, False, _seconds([trouble.since]), True)
+        if (fitness := table.fitness.get(unit.number, FIT)).shortfall is Shortfall.LINK:
+            reason = f"Its virtual IP on {unit.label} is unreachable: {fitness.reason}."
+            return Verdict(Health.FAILED, reason, f"Check the cable and the switch port of {unit.label}.")
+        return None
+
+    # Services that work.
+
+    def _unprotected(self, spares: list[Unit], problems: dict[int, str]) -> Verdict | None:
+        view, table = self.view, self.table
+        for unit in self.active:
+            if trouble := table.troubles.get(unit.number):
+                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
+            if reason := table.fitness.get(unit.number, FIT).reason:
+                step = f"Fix what the check reports on {unit.label}."
+                return Verdict(Health.DEGRADED, f"It runs on {unit.label}, where {reason}.", step)
+            if table.is_in_maintenance(unit.nodeid):
+                reason = f"{unit.label} is in maintenance, so the service is neither restarted nor moved."
+                return Verdict(Health.DEGRADED, reason, maintenance_step(view, unit.nodeid or view.nodeid))
+        step = remedy(view, spares) or self.why
+        if len(self.active) < (wanted := self._copies()):
+            return Verdict(Health.DEGRADED, f"It runs on {len(self.active)} of {wanted} nodes.", step)
+        if not spares and len(self.active) == 1:
+            reason = "It has no failover target: amf.conf gives it only one node."
+            return Verdict(Health.DEGRADED, reason, "Add another node to its 'nodes' in amf.conf.")
+        if len(self.active) == 1 and all(problems.values()):
+            reason = f"It has no failover target ({self._listed(spares, problems)})."
+            return Verdict(Health.DEGRADED, reason, step)
+        if needed := [unit for unit in self.active if unit.nodeid and not view.survives(unit.nodeid)]:
+            reason = f"It cannot fail over: without {needed[0].label}, the other nodes would have no quorum."
+            step = "Add a third vote, or see 'Two servers' in the manual."
+            step = f"Bring {view.named(view.absences)} back into the cluster." if view.absences else step
+            return Verdict(Health.DEGRADED, reason, step)
+        return None
+
+    def _impaired(self) -> Verdict | None:
+        view, table = self.view, self.table
+        if view.may_run_twice and (absent := table.nodes_of(self.group) & view.absences.keys()):
+            cut_off = view.named(one for one in absent if not view.absences[one].is_off)
+            if cut_off and has_single_active(self.group):
+                reason = f"If {cut_off} is only cut off, the service runs there too (split brain)."
+                return Verdict(Health.DEGRADED, reason, f"Check whether {cut_off} is running.")
+        for unit in self.present:
+            if fault := table.units[unit.number].fault:
+                return Verdict(Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", self.why)
+        if pending := [one for one in self.present if not self._is_settled(one)]:
+            reason = f"Its role on {self._where(pending)} is changing."
+            return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)
+        return None
+
+    def _is_settled(self, unit: Unit) -> bool:
+        return unit.number not in self.assignments or self.assignments[unit.number].done
+
+    def _copies(self) -> int:
+        """Return how many units should be active, leaving out those that an operator has barred."""
+        if has_single_active(self.group):
+            return 1
+        is_n_way = self.group.redundancy is Redundancy.N_WAY_ACTIVE
+        wanted, admin = self.instance.active if is_n_way else self.group.active, self.table.admin
+        allowed = sum(
+            (Entity.NODE, unit.nodeid) not in admin
+            and (Entity.UNIT, unit.number) not in admin
+            and all(self.table.occupies(self.table.cluster.groups[n], unit.nodeid) for n in self.group.beside)
+            for unit in self.units
+        )
+        return min(wanted or allowed, allowed)
+
+    def _listed(self, units: list[Unit], problems: dict[int, str]) -> str:
+        parts = [_named(unit, problems[unit.number]) for unit in units[:NAMED_MAX]]
+        return "; ".join(parts + [f"and {len(units) - NAMED_MAX} more"] * (len(units) > NAMED_MAX))
+
+
+def _named(unit: Unit, problem: str) -> str:
+    """Return a unit's problem with the node named once, and a locked node called as in `aisctl node`."""
+    if problem == f"node {unit.node} is locked":
+        problem = f"node {unit.node} is on standby"
+    if problem.startswith(f"node {unit.label} "):
+        return problem.removeprefix("node ")
+    return f"{unit.label}: {problem}"

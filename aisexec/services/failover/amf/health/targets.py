@@ -1,0 +1,69 @@
+"""Which units could take a service over. The obstacles are those that the scheduler uses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.nodes import maintenance_step
+from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.messages import FIT
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity
+
+
+def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]]) -> Iterator[Group]:
+    """Yield the groups that a group refers to, directly or through others."""
+    seen, waiting = {group.number}, [group]
+    while waiting:
+        for number in edges(waiting.pop()):
+            if number not in seen:
+                seen.add(number)
+                waiting.append(table.cluster.groups[number])
+                yield waiting[-1]
+
+
+def takeover_problem(table: Table, unit: Unit) -> str:
+    """Return why a unit could not take over, together with the services that it runs `with`, or ""."""
+    if problem := _own_problem(table, unit):
+        return problem
+    for leader in reachable(table, table.cluster.groups[unit.group], lambda one: one.beside):
+        own = table.ties.units.get((leader.number, unit.nodeid))
+        if own is None or (not table.occupies(leader, unit.nodeid) and _own_problem(table, own)):
+            return f"{leader.label} cannot run there"
+    return ""
+
+
+def _own_problem(table: Table, unit: Unit) -> str:
+    if problem := next(table.own_obstacles(unit), "") or next(table.separations(unit), ""):
+        return problem
+    if table.is_in_maintenance(unit.nodeid):
+        return "the node is in maintenance"
+    if problem := table.fitness.get(unit.number, FIT).reason:
+        return problem
+    if unit.number in table.troubles:
+        return table.troubles[unit.number].reason
+    if unit.replica is None:
+        return ""
+    group = table.cluster.groups[unit.group]
+    data = table.data_state(group, unit.nodeid)
+    if data is not DataState.CURRENT:
+        return f"its data {'is' if data is DataState.STALE else 'may be'} out of date"
+    return "" if unit.number in (table.scores(group) or ()) else "its replica cannot be promoted yet"
+
+
+def remedy(view: View, units: Iterable[Unit]) -> str:
+    """Return the simplest step that would make one of these units usable, or "" if none is known."""
+    table, steps = view.table, []
+    for unit in units:
+        name, service = unit.node, table.cluster.groups[unit.group].label
+        if unit.nodeid in view.absences:
+            steps.append((2, f"Bring {name} back into the cluster."))
+        elif (Entity.NODE, unit.nodeid) in table.admin:
+            steps.append((0, f"Run: aisctl node unstandby {name}"))
+        elif (Entity.UNIT, unit.number) in table.admin:
+            steps.append((0, f"Run: aisctl service start {service}/{unit.label}"))
+        elif unit.nodeid and table.is_in_maintenance(unit.nodeid):
+            steps.append((1, maintenance_step(view, unit.nodeid)))
+    return min(steps, default=(0, ""))[1]

@@ -1,0 +1,66 @@
+"""The input of the health model."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.health import Health, Release, abbreviate
+
+
+class Absence(NamedTuple):
+    """What this node knows about a node that is not a member."""
+
+    since: float | None
+    """The Unix time when the node was last in a ring with this one."""
+    is_off: bool = False
+    """True if the node has left cleanly, or if there is proof that it is off."""
+    awaited: str = ""
+    """What a takeover from the node waits for, to follow "waiting for". Empty once it is released."""
+    release: Release = Release.TIME
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """What one node knows at one moment. It must not be kept, because the table changes."""
+
+    table: Table
+    nodeid: int
+    names: Mapping[int, str]
+    """The names of all configured nodes and all members."""
+    absences: Mapping[int, Absence]
+    quorate: bool
+    is_synchronised: bool
+    """False while a ring is being formed, so that the table may be outdated."""
+    participates: bool
+    may_run_twice: bool
+    """True if an absent node that is merely cut off runs the services, too."""
+    survives: Callable[[int], bool]
+    """Returns True if the other members would keep quorum without this one."""
+    runs_here: Callable[[int], bool]
+    """Returns True if this node is doing the active work of this group, whatever the table says."""
+
+    def named(self, nodes: Iterable[int]) -> str:
+        """Return the names of some nodes, for a sentence."""
+        return abbreviate([self.names.get(nodeid) or str(nodeid) for nodeid in sorted(set(nodes))])
+
+
+class Verdict(NamedTuple):
+    """The outcome of one rule. See `ServiceHealth` for the fields."""
+
+    state: Health
+    reason: str = ""
+    next_step: str = ""
+    may_lose_data: bool = False
+    since: float | None = None
+    in_transition: bool = False
+
+
+def confirm_off_step(name: str) -> str:
+    """Return the advice for a lost node that blocks a takeover."""
+    return (
+        f"Bring {name} back, or make sure that it is powered off and run: aisctl node confirm-off {name}"
+        f" (if {name} is in fact running, services run twice and data can be lost)"
+    )

@@ -1,0 +1,398 @@
+"""The messages that AMF nodes multicast, one type for each. codec.py holds their encodings.
+
+Units, instances and components are named by their position in amf.conf, so a message is meaningful only to
+nodes with the same configuration digest. A `ring` field holds the sequence number of the ring in which the
+message was created; receivers ignore the message in any other ring.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec_ipc.layouts.amf import Operation, Presence
+
+SERVICE: Final = 23
+"""The service id of AMF. corosync nodes drop messages with this id."""
+
+LOW_32_BITS: Final = 0xFFFFFFFF
+"""The mask for ring numbers and timestamps that are sent in a 32-bit field."""
+
+AGENT_OPERATIONS: Final = ("start", "stop", "promote", "demote")
+"""The actions of a replica that are announced to the OCF agents of all replicas."""
+
+
+# Sent by the coordinator.
+
+
+class Go(NamedTuple):
+    """The coordinator announces which services this partition may run."""
+
+    ring: int
+    claim: int
+    """A value of `ledger.messages.Claim`: nothing, everything, or only what is already active here."""
+
+
+class EnterPhase(NamedTuple):
+    """The coordinator advances the cluster's startup to `phase`, because a startup timeout has expired."""
+
+    phase: int
+
+
+class ReleaseNode(NamedTuple):
+    """A lost node is known to run nothing, so its assignments may go to other nodes."""
+
+    ring: int
+    nodeid: int
+
+
+class ReleaseUnit(NamedTuple):
+    """One unit of a lost node is known to have stopped, although slower ones may still be stopping."""
+
+    ring: int
+    unit: int
+
+
+class Continue(NamedTuple):
+    """An empty message, whose delivery lets every node schedule the next batch of groups."""
+
+
+# A node's reports about itself.
+
+
+class Hello(NamedTuple):
+    """A node's first message in a ring, which says whether the table covers everything that runs on it."""
+
+    ring: int
+    """The low 32 bits of the ring's sequence number."""
+    unsure: bool = False
+    """True if more may run on the sender than the table shows. Another hello follows once it knows."""
+    needs_lease: bool = False
+    """True if services run on the sender, and would be stopped if the lease were not renewed soon."""
+    doubts: bool = False
+    """True if the sender suspects that absent nodes run more than the table shows."""
+
+
+class NodeIdle(NamedTuple):
+    """Nothing runs on the sender, and it is ready for assignments."""
+
+    ring: int
+    reason: str
+
+
+class NodeLeaving(NamedTuple):
+    """The sender has stopped all its services and is shutting down."""
+
+    ring: int
+    reason: str
+
+
+class RunningUnit(NamedTuple):
+    """A unit that already runs on a node although the table may not show it."""
+
+    unit: int
+    standby: bool
+    """True if the unit runs as standby, False if it is active."""
+    complete: bool
+    """True if all its components run as configured and none is starting or stopping."""
+
+
+class NodeRunning(NamedTuple):
+    """Exactly these units run on the sender, which asks to keep them and is ready for assignments."""
+
+    ring: int
+    units: tuple[RunningUnit, ...]
+
+
+class DaemonRestarting(NamedTuple):
+    """The sender's daemon is about to restart, and its services keep running meanwhile."""
+
+
+class RenewLease(NamedTuple):
+    """The sender renews its lease, which takes effect when this message is delivered back to it."""
+
+    serial: int
+
+
+class LeaseConfirmed(NamedTuple):
+    """The services of node `nodeid` are bound by a lease again after maintenance."""
+
+    ring: int
+    nodeid: int
+    admin_time: int
+    """The low 32 bits of `Table.admin_time`. A later administrative command voids the confirmation."""
+
+
+class MismatchIdle(NamedTuple):
+    """The sender has a different amf.conf from the other members and has stopped all its services."""
+
+    ring: int
+
+
+class ReloadApplied(NamedTuple):
+    """The sender has loaded this amf.conf and has stopped every unit that earlier reloads removed."""
+
+
+class OrphansStopped(NamedTuple):
+    """Nothing that an earlier amf.conf ran for `instance` is left on the sender."""
+
+    instance: int
+
+
+# Reports about units.
+
+
+class AssignmentDone(NamedTuple):
+    """A unit has carried out the assignment with this serial number."""
+
+    unit: int
+    instance: int
+    serial: int
+
+
+class StepPending(NamedTuple):
+    """A unit has been starting or stopping the component at index `component` for more than a moment."""
+
+    unit: int
+    instance: int
+    component: int
+    stopping: bool
+
+
+class UnitPresence(NamedTuple):
+    """The presence state of a unit has changed. A non-empty `note` is added to the history."""
+
+    unit: int
+    presence: Presence
+    note: str = ""
+
+
+class ComponentPresence(NamedTuple):
+    """An externally started component has registered on the sender, or has unregistered."""
+
+    unit: int
+    component: int
+    registered: bool
+
+
+class UnitFailed(NamedTuple):
+    """A unit has failed and has been stopped, which ends its assignments up to number `serial`."""
+
+    unit: int
+    serial: int
+    reason: str
+    auto_repair: bool
+    """True if the unit may be assigned work again without an operator's repair."""
+    node_failed: bool = False
+    """True if the sender's other units must not be assigned work either."""
+
+
+class ErrorReported(NamedTuple):
+    """A client has reported an error of a component (saAmfComponentErrorReport)."""
+
+    unit: int
+    component: int
+    recovery: int
+    reason: str
+
+
+class ErrorCleared(NamedTuple):
+    """A unit's fault is cleared, by a client or because its retry delay has expired."""
+
+    unit: int
+    component: int = 0
+
+
+class FailbackDue(NamedTuple):
+    """A unit on the sender has been a better place for its service for the whole failback delay."""
+
+    unit: int
+
+
+class TroubleReport(NamedTuple):
+    """A unit keeps its assignments although it has a problem, or the problem is over (an empty `reason`).
+
+    Only the health model reads this.
+    """
+
+    unit: int
+    reason: str = ""
+    has_failed: bool = False
+    """True if a component has failed, and False if its check has failed less often than `fall` allows."""
+
+
+# Replicas.
+
+
+class RecordStatus(NamedTuple):
+    """What a node knows about the record of a group's current replicas."""
+
+    group: int
+    stored: int
+    """The version of the record on the node's disk."""
+    is_certain: bool
+    """True if no absent node can have a newer record than the members have."""
+    remembers: bool
+    """False if the node's disk may have lost the record."""
+
+
+class ReplicaReport(NamedTuple):
+    """The sender's status for each group with one primary. It follows the attributes that it restores."""
+
+    ring: int
+    term: int
+    """The time that identifies the ledger's term within the ring, or 0 if there is no term."""
+    records: tuple[RecordStatus, ...]
+
+
+class Shortfall(IntEnum):
+    """The worst way in which a node is unfit for a service. Higher values are worse."""
+
+    NONE = 0
+    CHECK = 1
+    """A node check fails."""
+    LINK = 2
+    """The network device of a virtual IP is missing, is down or has no carrier."""
+    REQUIRED_CHECK = 3
+    """A node check with `if_all_fail = stop` fails."""
+    NOT_INSTALLED = 4
+    """A systemd unit is missing or masked."""
+
+
+class Fitness(NamedTuple):
+    """How well a node can host one service, whether or not the service runs there."""
+
+    shortfall: Shortfall = Shortfall.NONE
+    weight: int = 0
+    """The sum of the weights of the failing checks."""
+    reason: str = ""
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """A sort key that puts fitter nodes first. All nodes that lack a link are equally useless."""
+        return self.shortfall, self.weight if self.shortfall is Shortfall.CHECK else 0
+
+    @property
+    def is_barred(self) -> bool:
+        """True if the service must not run on the node even if no other node is left."""
+        return self.shortfall >= Shortfall.REQUIRED_CHECK
+
+
+FIT: Final = Fitness()
+
+
+class FitnessReport(NamedTuple):
+    """The fitness of the sender for one of its units has changed, or has been checked again."""
+
+    unit: int
+    fitness: Fitness
+
+
+# Operators and OCF agents.
+
+
+class AdminCommand(NamedTuple):
+    """An operator's command, which every node validates again and applies."""
+
+    operation: Operation
+    target: EntityRef
+    destination: int
+    """The node that SI_SWAP moves the service to, or 0 to let AMF choose."""
+
+
+class AdminState(NamedTuple):
+    """The sender's persisted administrative state, which is newer than the table's."""
+
+    content: bytes
+
+
+class SetAttribute(NamedTuple):
+    """An OCF agent sets a node attribute, or deletes it if `value` is None."""
+
+    nodeid: int
+    name: str
+    persistent: bool
+    value: str | None
+    request: int
+    """The sender's number for the client request that is answered on delivery."""
+
+
+class RestoreAttribute(NamedTuple):
+    """A node resends an attribute written at `time`, which applies only if the table has no newer value."""
+
+    nodeid: int
+    name: str
+    persistent: bool
+    value: str | None
+    time: int
+
+
+class NotifyAgents(NamedTuple):
+    """The replica in `unit` is about to perform `operation`, or has performed it if `after` is set."""
+
+    unit: int
+    operation: str
+    after: bool
+    request: int
+    """The number to acknowledge with `AgentNotified`, or 0 if the sender does not wait."""
+
+
+class AgentNotified(NamedTuple):
+    """The sender has run its agent's notify action for a `NotifyAgents` message from `unit`."""
+
+    unit: int
+    request: int
+
+
+UnitReport = (
+    AssignmentDone | StepPending | UnitPresence | ComponentPresence | UnitFailed | ErrorReported
+    | ErrorCleared | FailbackDue | TroubleReport
+)  # fmt: skip
+
+AmfMessage = (
+    Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
+    | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
+    | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
+    | ReplicaReport
+    | FitnessReport | ReleaseUnit
+)  # fmt: skip
+
+Send = Callable[[AmfMessage], None]
+"""A function that multicasts a message with safe delivery."""
+
+
+# The table snapshot that nodes exchange during synchronisation.
+
+
+class EntryKind(IntEnum):
+    """The part of the table that a snapshot entry describes."""
+
+    CLUSTER = 0
+    NODE = 1
+    UNIT = 2
+    ASSIGNMENT = 3
+    PLANNED = 4
+    ADMIN = 5
+    HANDOVER = 6
+    MAINTENANCE = 7
+    ORPHAN = 8
+    REGISTRATION = 9
+    EVENT = 10
+    ATTRIBUTE = 12
+
+
+class SnapshotEntry(NamedTuple):
+    """One record of a table snapshot. Only codec.py interprets the fields, which depend on `kind`."""
+
+    kind: EntryKind
+    unit: int = 0
+    instance: int = 0
+    detail: int = 0
+    flags: int = 0
+    number: int = 0
+    since: int = 0
+    text: str = ""
+
+

@@ -1,0 +1,110 @@
+"""The names of entities. An operator may use the distinguished name (DN) or any unique short name."""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Cluster
+from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.sa import SaName, name_of
+
+
+class EntityRef(NamedTuple):
+    """A reference to an entity. `number` is its index in the configuration, or the id of a node."""
+
+    entity: Entity
+    number: int
+
+
+def decode_name(name: SaName) -> str:
+    """Decode a name from a client's request. Raise BadMessageError if the name is malformed."""
+    try:
+        return name_of(name).decode("utf-8", "surrogateescape")
+    except ValueError as error:
+        raise BadMessageError(str(error)) from None
+
+
+def short_name(name: str) -> str:
+    """Return the value of the first part of a DN: `web` for `safComp=web,safSu=alpha,...`."""
+    return name.partition(",")[0].rpartition("=")[2]
+
+
+def resource_name(component: str) -> str:
+    """Return a component's OCF resource name, which agents use in file names and attribute names."""
+    name, *_, application = (part.partition("=")[2] for part in component.split(","))
+    return re.sub(r"[^\w.@-]", "-", f"{application}.{name}")
+
+
+def in_words(value: Enum) -> str:
+    """Return the name of a state or operation as lower-case words."""
+    return value.name.lower().replace("_", " ")
+
+
+def find_entity(cluster: Cluster, name: str) -> EntityRef | None:
+    """Return the entity with this name, or None if the name is unknown or ambiguous.
+
+    Nodes and instances take precedence over groups and units with the same short name. A unit can also be
+    named as GROUP/UNIT, for example `web/alpha`.
+    """
+    everything = list(_all(cluster))
+    for full, _, named in everything:
+        if name == full:
+            return named
+    for entity in (Entity.NODE, Entity.INSTANCE, Entity.GROUP, Entity.UNIT):
+        found = [named for _, short, named in everything if short == name and named.entity is entity]
+        if found:
+            return found[0] if len(found) == 1 else None
+    group, _, unit = name.partition("/")
+    units = [one for one in cluster.units if (cluster.groups[one.group].label, one.label) == (group, unit)]
+    return EntityRef(Entity.UNIT, units[0].number) if len(units) == 1 else None
+
+
+def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
+    named = [
+        (one.name, one.label, EntityRef(kind, one.number))
+        for kind, some in (
+            (Entity.GROUP, cluster.groups),
+            (Entity.UNIT, cluster.units),
+            (Entity.INSTANCE, cluster.instances),
+        )
+        for one in some
+    ]
+    nodes = [(str(node.nodeid), node.name, EntityRef(Entity.NODE, node.nodeid)) for node in cluster.nodes]
+    return [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0)), *nodes, *named]
+
+
+def names_of_entities(cluster: Cluster) -> dict[EntityRef, str]:
+    """Return the name under which `find_entity` finds each entity: its DN, or the id of a node."""
+    return {one: full for full, _, one in _all(cluster)}
+
+
+def units_of(cluster: Cluster, named: EntityRef) -> list[int]:
+    """Return the units of a cluster, node, group or unit. For an instance, return its group's units."""
+    match named.entity:
+        case Entity.NODE:
+            return [unit.number for unit in cluster.units if unit.nodeid == named.number]
+        case Entity.GROUP:
+            return list(cluster.groups[named.number].units)
+        case Entity.INSTANCE:
+            return list(cluster.groups[cluster.instances[named.number].group].units)
+        case Entity.UNIT:
+            return [named.number]
+    return list(range(len(cluster.units)))
+
+
+def describe_entity(cluster: Cluster, named: EntityRef) -> str:
+    """Return an entity's name for a log line."""
+    match named.entity:
+        case Entity.INSTANCE:
+            return cluster.instances[named.number].label
+        case Entity.GROUP:
+            return cluster.groups[named.number].label
+        case Entity.UNIT:
+            unit = cluster.units[named.number]
+            return f"{cluster.groups[unit.group].label} on {unit.label}"
+        case Entity.NODE:
+            return next(node.name for node in cluster.nodes if node.nodeid == named.number)
+    return "the cluster"

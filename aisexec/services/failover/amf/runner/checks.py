@@ -1,0 +1,101 @@
+"""Periodic checks of a unit's running components."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container, Iterable, Mapping
+from typing import Any
+
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.services.base.programs import Watched
+from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
+from aisexec.services.failover.amf.drivers.environment import Fault, UnitEnvironment
+from aisexec.services.failover.amf.drivers.process import ProcessDriver
+from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
+
+
+class Checks:
+    """Runs each component's check command periodically, except where systemd reports failures itself."""
+
+    def __init__(self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver]) -> None:
+        self._env = env
+        self._drivers = drivers
+        self._pending: dict[int, Component] = {}
+        """The monitored components, keyed by the request number of their timer or of their running check."""
+        self._failures: Counter[str] = Counter()
+        """The number of consecutive failed checks of each component."""
+        self.problems: dict[str, str] = {}
+        """The result of each component's check while it is failing, but less often than `fall` allows."""
+        self._watched: set[str] = set()
+        """The components that need no polling, because systemd notifies the guard when they exit."""
+
+    def __contains__(self, number: int) -> bool:
+        return number in self._pending
+
+    def clear(self) -> None:
+        """Cancel all checks."""
+        self._pending.clear()
+        self._watched.clear()
+        self._failures.clear()
+        self.problems.clear()
+
+    def start(self, component: Component) -> None:
+        """Begin monitoring a component that is now running."""
+        self.schedule(component)
+        if component.systemd_unit:
+            watch_systemd_unit(self._env, component)
+
+    def pause(self, component: Component) -> None:
+        """Cancel a component's next check, and ignore the result of one that is running."""
+        name = component.name
+        self._pending = {number: other for number, other in self._pending.items() if other.name != name}
+
+    def schedule(self, component: Component) -> None:
+        """Run a component's next check after one interval."""
+        check = self._drivers[component.kind].effective(component).check
+        if check is not None and not (component.name in self._watched and is_systemd_check(check.argv)):
+            self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
+
+    def stop(self, component: Component) -> None:
+        """Stop monitoring a component."""
+        self._watched.discard(component.name)
+        self._failures.pop(component.name, None)
+        self.problems.pop(component.name, None)
+        self.pause(component)
+
+    def replace(self, old: Component, new: Component) -> None:
+        """Switch a running component to a changed check."""
+        self._failures.pop(old.name, None)
+        self.problems.pop(old.name, None)
+        self.pause(old)
+        self.schedule(new)
+
+    def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
+        """Stop polling a component once the guard watches it through systemd. Poll again if that fails."""
+        for component in components:
+            if self._env.exit_requests.get(component.name) == event.number:
+                self.pause(component)
+                (self._watched.discard if event.problem else self._watched.add)(component.name)
+                self.schedule(component)
+
+    def on_event(self, event: Any, running: Container[str]) -> Fault | None:
+        """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
+        component, host = self._pending.pop(event.number), self._env.host
+        driver = self._drivers[component.kind]
+        check = driver.effective(component).check
+        if component.name not in running or check is None:
+            return None
+        if isinstance(event, TimerFired):
+            number = host.dispatcher.register(self._env.waiter)
+            self._pending[number] = component
+            host.programs.run(number, component.name, driver.check_command(component, check), check.duration)
+            return None
+        problem = driver.check_problem(component, event)
+        self._failures[component.name] = failures = self._failures[component.name] + 1 if problem else 0
+        self.problems.pop(component.name, None)
+        if failures >= component.check_options.fall:
+            return Fault(component, problem)
+        if problem:
+            self.problems[component.name] = problem
+        self.schedule(component)
+        return None

@@ -1,0 +1,411 @@
+"""All units on this node. The rest of AMF uses the runner package only through this module."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Component, Kind, Unit
+from aisexec.services.base.programs import Held, ProgramEvent, Ran
+from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
+from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
+from aisexec.services.failover.amf.drivers.environment import Host, Mode
+from aisexec.services.failover.amf.drivers.registry import Registry
+from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
+from aisexec.services.failover.amf.messages import (
+    AgentNotified,
+    AmfMessage,
+    ErrorReported,
+    NotifyAgents,
+    OrphansStopped,
+    RunningUnit,
+    Send,
+    UnitFailed,
+    UnitPresence,
+    UnitReport,
+)
+from aisexec.services.failover.amf.runner.orphans import Orphans
+from aisexec.services.failover.amf.runner.recovery import Budget
+from aisexec.services.failover.amf.runner.strays import STRAY_KEY, Strays
+from aisexec.services.failover.amf.runner.unit import UnitRunner
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.services.failover.amf.table.renaming import match_units, with_names, without_node
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
+
+
+class Located(NamedTuple):
+    """A component together with the unit that contains it."""
+
+    unit: Unit
+    component: Component
+
+
+class LocalUnits:
+    """Owns a runner for each unit that may run on this node.
+
+    Calls `on_changed` whenever something may have stopped, so that the node can report that it is idle.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        table: Table,
+        send: Send,
+        on_changed: Callable[[], None],
+        is_guard_ready: Callable[[], bool],
+    ) -> None:
+        self._is_guard_ready = is_guard_ready
+        self._nodeid = context.nodeid
+        self._send = send
+        self._on_changed = on_changed
+        dispatcher = Dispatcher(context, self._on_progress)
+        self._actions = SerialActions(context.machine.programs, dispatcher.dispatch)
+        programs, notifier = self._actions, AgentNotifier(dispatcher)
+        self.host = Host(context, table, self._on_report, programs, dispatcher, Registry(context), notifier)
+        self.strays = Strays(self.host, self._on_strays_changed)
+        self.neighbours = Neighbours(self.strays)
+        self.runners: dict[int, UnitRunner] = {}
+        self.components: dict[str, Located] = {}
+        """Every component of the cluster, by name."""
+        self._removed: list[UnitRunner] = []
+        """The units that a reload has removed and that have not stopped yet."""
+        self._orphans = Orphans(self.host, self.neighbours.unstoppable)
+        self._reported_stopped: set[int] = set()
+        """The instances for which `OrphansStopped` has been sent."""
+        self._owes_failures = False
+        """True if a `UnitFailed` has been held back."""
+        self.restarts = 0
+        self.commands_failed = 0
+        self.load(table)
+        self.neighbours.new.clear()
+
+    def load(self, table: Table) -> None:
+        """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
+        cluster, host = table.cluster, self.host
+        allowed = next((node.failovers for node in cluster.nodes if node.nodeid == self._nodeid), None)
+        self._failovers = None if allowed is None else Budget(allowed)
+        numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
+        before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
+        held_back = set(self.neighbours.new)
+        # Removed units keep the old table, because their numbers are valid only there. They send no reports.
+        detached = replace(host, mode=Mode.STOP, send=lambda message: None)
+        host.table, self.runners, self.neighbours.units = table, {}, {}
+        self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
+        for unit in cluster.units:
+            if unit.nodeid not in (0, self._nodeid):
+                continue
+            runner = before.pop(unit.number, None)
+            if runner is None:
+                self.neighbours.new.add(unit.name)
+                runner = UnitRunner(unit, host, self.neighbours, self._on_availability)
+            else:
+                old = runner.unit.config
+                if old.name in held_back:
+                    self.neighbours.new.add(unit.name)
+                is_known_to_guard = runner.unit.is_busy or self.strays.may_exist
+                self._configure(runner, unit, [one.name for one in old.components if is_known_to_guard])
+            self.runners[unit.number], self.neighbours.units[unit.number] = runner, runner.unit
+        removed = [runner.unit for runner in before.values()]
+        for one in removed:
+            one.env.host, one.removed_with = detached, removed
+        self._removed += before.values()
+        self._reported_stopped.clear()
+
+    def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str]) -> None:
+        """Give a runner a new description. `names` are those under which the guard knows the components.
+
+        The components keep these names after the node has been renamed, so that they need no restart.
+        """
+        local = with_names(unit, names)
+        runner.reconfigure(local)
+        for configured, one in zip(unit.components, local.components, strict=True):
+            self.components[configured.name] = self.components[one.name] = Located(local, one)
+
+    # Queries.
+
+    @property
+    def is_known(self) -> bool:
+        """True if the guard has reported what runs here, or if this node has no use for a guard."""
+        host = self.host
+        return self._is_guard_ready() or not (
+            host.table.cluster.units or host.context.machine.has_earlier_guard
+        )
+
+    def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
+        """Return True if nothing runs, or may run, on this node outside the units that `is_named` accepts.
+
+        This gates every message that clears the node of anything (rule CLEAR in docs/internals/ledger.md).
+        No message can name what amf.conf lacks. A stray, or a probe for one, counts for its unit.
+        """
+        if not self.is_known or self.is_stopping_removed:
+            return False
+        strays = self.strays.possible
+        return all(
+            is_named(unit)
+            for unit in self.neighbours.units.values()
+            if unit.is_busy or (strays and any(one.name in strays for one in unit.config.components))
+        )
+
+    @property
+    def runs_nothing(self) -> bool:
+        """True if this node is known to be idle. Until the guard has reported, `is_busy` is False, too."""
+        return self.runs_only(lambda unit: False)
+
+    @property
+    def is_stopping_removed(self) -> bool:
+        """True while a component that was removed from amf.conf is still running."""
+        return bool(self._orphans) or self._has_removed_strays or any(r.unit.is_busy for r in self._removed)
+
+    @property
+    def _has_removed_strays(self) -> bool:
+        """True while a stray may run that is no component of this node's units any more."""
+        if not self.strays.may_exist:
+            return False
+        units = self.neighbours.units.values()
+        return bool(self.strays.possible - {one.name for unit in units for one in unit.config.components})
+
+    @property
+    def is_busy(self) -> bool:
+        """True if anything runs, or may run, on this node."""
+        if self._orphans or self.strays.may_exist:
+            return True
+        return any(runner.unit.is_busy for runner in (*self.runners.values(), *self._removed))
+
+    @property
+    def runs_dlm(self) -> bool:
+        """True if dlm_controld runs, or may run, on this node."""
+        units = (runner.unit for runner in (*self.runners.values(), *self._removed))
+        return any(one.is_dlm and one.name in unit.running for unit in units for one in unit.components)
+
+    @property
+    def stop_timeout(self) -> float:
+        """The seconds in which everything here may stop cleanly, or 0 if a stop has already failed.
+
+        A unit with `after` stops before those that it needs. All others stop at the same time.
+        """
+        units = [runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.is_busy]
+        if any(unit.has_failed_stop for unit in units):
+            return 0.0
+        in_turn = sum(unit.stop_timeout for unit in units if unit.group.needs)
+        return in_turn + max((unit.stop_timeout for unit in units if not unit.group.needs), default=0.0)
+
+    @property
+    def has_work(self) -> bool:
+        """True if anything runs on this node or is assigned to run."""
+        return self.is_busy or any(
+            any(map(unit.should_run, unit.components)) or unit.is_assigned_active
+            for unit in self.neighbours.units.values()
+        )
+
+    @property
+    def running_units(self) -> list[RunningUnit]:
+        """The units to list in a `NodeRunning` message.
+
+        Units without a fixed node are left out, because they report their registrations separately.
+        """
+        strays = (number for number, unit in self.neighbours.units.items() if unit.has_stuck_stray)
+        found = {unit: RunningUnit(unit, standby=False, complete=False) for unit in strays}
+        claims = (unit.claim for unit in self.neighbours.units.values() if unit.config.nodeid)
+        return sorted((found | {one.unit: one for one in claims if one is not None}).values())
+
+    # Requests from the layers above.
+
+    def reconcile(self, units: Iterable[int]) -> None:
+        """Re-evaluate those of the given units that are on this node."""
+        for unit in units:
+            if (runner := self.runners.get(unit)) is None:
+                continue
+            runner.reconcile()
+            if not runner.unit.is_assigned_active:  # its dependents may have been waiting for it to start
+                for other in runner.unit.dependents:
+                    self.runners[other.config.number].reconcile()
+
+    def reconcile_all(self) -> None:
+        """Re-evaluate every unit on this node, including those that a reload has removed."""
+        self.reconcile(list(self.runners))
+        self._reconcile_removed()
+
+    def restart(self, units: Iterable[int]) -> None:
+        """Restart those of the given units that run on this node."""
+        for unit in units:
+            if unit in self.runners:
+                self.runners[unit].restart()
+
+    def resend_reports(self) -> None:
+        """Repeat the reports that other nodes may have missed in a merge or reload."""
+        self._reported_stopped.clear()
+        for runner in self.runners.values():
+            runner.resend_reports()
+
+    def search_for_strays(self) -> None:
+        """Look for services that were started outside cluster control."""
+        units = self.neighbours.units.values()
+        self.strays.search((one, unit.agent) for unit in units for one in unit.components)
+
+    # Events.
+
+    def on_guard_event(self, event: ProgramEvent) -> None:
+        """Pass the result of a guard request to the code that waits for it."""
+        self.commands_failed += isinstance(event, Ran) and bool(event.status or event.timed_out)
+        self._actions.on_event(event)
+
+    def on_guard_resumed(self, held: Collection[Held]) -> None:
+        """Adopt the components that the guard kept running during a daemon restart.
+
+        Components that amf.conf no longer has on this node (orphans) are stopped.
+        """
+        names = {without_node(one.component): one.component for one in held}
+        for runner in self.runners.values():
+            config = runner.unit.config
+            known = [names[key] for one in config.components if (key := without_node(one.name)) in names]
+            if with_names(config, known) is not config:
+                self._configure(runner, config, known)
+                runner.unit.components = runner.unit.config.components
+        by_unit: dict[int, dict[str, Held]] = {}
+        orphaned: set[str] = set()
+        for one in held:
+            located = self.components.get(one.component)
+            if located and located.unit.number in self.runners and located.component.name == one.component:
+                if one.key == STRAY_KEY:
+                    self.strays.on_remembered(located.component, self.runners[located.unit.number].unit.agent)
+                else:
+                    by_unit.setdefault(located.unit.number, {})[one.component] = one
+            else:
+                self._orphans.add(one.component)
+                orphaned.add(without_node(one.component).partition(",")[2])
+        for unit, components in by_unit.items():
+            self.runners[unit].on_guard_resumed(components)
+        if self._orphans:  # A unit that is not running yet may be a renamed orphan, so it must wait.
+            units = self.neighbours.units.items()
+            self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
+            # A unit that has lost a step must not report that it has stopped before that step has.
+            names_here = (unit.config.name for _, unit in units)
+            self.neighbours.new |= {name for name in names_here if name.partition(",")[2] in orphaned}
+
+    def on_guard_stopped_all(self) -> None:
+        """Reset all units after the guard has stopped everything."""
+        self._orphans.clear()
+        self.neighbours.unstoppable.clear()
+        self._actions.clear()
+        self.host.dispatcher.cancel_unit_requests()
+        self.strays.on_guard_stopped_all()
+        for runner in (*self.runners.values(), *self._removed):
+            runner.on_guard_stopped_all()
+
+    def on_fault(self, located: Located, reason: str, recovery: int) -> None:
+        """Start the recovery of a failed component, if it is on this node."""
+        runner = self.runners.get(located.unit.number)
+        if runner is not None:
+            runner.on_fault(located.component, reason, recovery)
+            runner.reconcile()
+
+    def on_unregistered(self, name: str, reason: str) -> None:
+        """Handle the end of a component's registration, even if a reload has removed its unit."""
+        located = self.components.get(name)
+        if located is not None and located.unit.number in self.runners:
+            self.runners[located.unit.number].on_unregistered(located.component, reason)
+            self._on_changed()
+            return
+        for runner in self._removed:
+            for component in (one for one in runner.unit.config.components if one.name == name):
+                runner.on_unregistered(component, reason)
+        self._on_progress()
+
+    def on_report_delivered(self, sender: int, report: UnitReport) -> None:
+        """React to a report about a unit, after the table has applied it."""
+        if isinstance(report, ErrorReported):
+            runner = self.runners.get(report.unit)
+            unit = runner.unit.config if runner else self.host.table.cluster.units[report.unit]
+            component = unit.components[report.component]
+            if component.kind is not Kind.EXTERNAL and unit.nodeid == self._nodeid:
+                self.on_fault(Located(unit, component), f": {report.reason}", report.recovery)
+        elif sender == self._nodeid and report.unit in self.runners:
+            self.runners[report.unit].on_report_delivered(report)
+
+    def on_claim_delivered(self) -> None:
+        """Handle the delivery of this node's `NodeRunning` message."""
+        for runner in self.runners.values():
+            runner.on_claim_delivered()
+
+    def on_notify_agents(self, message: NotifyAgents) -> None:
+        """Run the notify action of the local copy, if there is one, and then acknowledge the message."""
+
+        def acknowledge(result: object = None) -> None:
+            if message.request:
+                self._send(AgentNotified(message.unit, message.request))
+
+        group = self.host.table.cluster.units[message.unit].group
+        unit = next((one for one in self.neighbours.units.values() if one.config.group == group), None)
+        copy = unit and next(filter(unit.agent.is_notified, unit.components), None)
+        if unit and copy and copy.name in unit.running and unit.starting is not copy:
+            action = unit.agent.notify_command(copy, message)
+            if action is not None:
+                self.host.programs.run(self.host.dispatcher.register(acknowledge), copy.name, *action)
+                return
+        acknowledge()
+
+    def on_agent_notified(self, sender: int, message: AgentNotified) -> None:
+        """Record a node's acknowledgement of an agent notification, if this node sent the notification."""
+        if self.host.table.cluster.units[message.unit].nodeid == self._nodeid:
+            self.host.notifier.on_acknowledged(sender, message.request)
+
+    # Events that the units emit.
+
+    def _on_report(self, message: AmfMessage) -> None:
+        """Send a unit's report and count restarts. Mark the node as failed if too many units have failed."""
+        if isinstance(message, UnitFailed) and self._may_have_remains(self.neighbours.units[message.unit]):
+            self._owes_failures = True
+            return
+        if isinstance(message, UnitPresence):
+            self.restarts += message.presence is Presence.RESTARTING
+        elif isinstance(message, UnitFailed) and self._failovers is not None:
+            within_budget = self._failovers.take(self.host.context.now)
+            message = message._replace(node_failed=message.node_failed or not within_budget)
+        self._send(message)
+
+    def _may_have_remains(self, unit: LocalUnit) -> bool:
+        """Return True if a stray of the unit, or a step that a reload has taken from it, may still run."""
+        return unit.has_stuck_stray or (unit.config.name in self.neighbours.new and not self.runs_only())
+
+    def _on_availability(self, unit: LocalUnit) -> None:
+        if unit.removed_with is None:
+            self.reconcile([other.config.number for other in unit.dependents])
+
+    def _on_progress(self) -> None:
+        self._reconcile_removed()
+        self._on_changed()
+
+    def _on_strays_changed(self) -> None:
+        if self.host.mode is Mode.RUN:
+            self.reconcile_all()
+        self._on_changed()
+
+    def _reconcile_removed(self) -> None:
+        """Continue stopping removed units. Once all have stopped, let other nodes take over their work."""
+        for runner in self._removed:
+            runner.reconcile()
+        self._removed = [runner for runner in self._removed if runner.unit.is_busy]
+        if self._owes_failures and self.runs_only():
+            self._owes_failures = False
+            self.resend_reports()
+        for instance, nodes in self.host.table.orphans.items():
+            is_due = self._nodeid in nodes and instance not in self._reported_stopped
+            if is_due and self.runs_only(partial(self._is_no_orphan_of, instance)):
+                self._reported_stopped.add(instance)
+                self._send(OrphansStopped(instance))
+
+    def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
+        """Return False if the unit may be active for the instance without an assignment.
+
+        That happens when a reload gives a re-adopted unit or a stray back to the node, or renames the node.
+        A step of a changed unit may have moved into the instance.
+        """
+        if unit.runs_outdated:
+            return False
+        if unit.config.group != self.host.table.cluster.instances[instance].group or unit.is_assigned_active:
+            return True
+        return unit.is_busy and not unit.has_stuck_stray and (unit.claim is None or unit.claim.standby)

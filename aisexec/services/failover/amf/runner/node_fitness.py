@@ -1,0 +1,151 @@
+"""Finds out how fit this node is for each of its services, and keeps the table informed of that."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from aisexec.config.types.cluster import LINK_CHECK, Kind, NodeCheck, Unit
+from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES
+from aisexec.services.failover.amf.limits import TEXT_MAX
+from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.runner.node_probes import MissingUnits, Probe
+from aisexec.services.failover.amf.runner.unit_state import Neighbours
+from aisexec.services.failover.amf.table.fitness import is_unreported
+
+WEIGHT_MAX: Final = 0xFFFFFFFF
+"""The highest sum of weights that a report can carry."""
+
+
+class NodeFitness:
+    """Owns this node's probes. Reports whenever the table differs from their verdicts, or asks again.
+
+    `may_report` returns True while the ring is synchronised and this node participates.
+    """
+
+    def __init__(self, host: Host, neighbours: Neighbours, may_report: Callable[[], bool]) -> None:
+        self._host = host
+        self._neighbours = neighbours
+        self._may_report = may_report
+        self._probes: dict[NodeCheck, Probe] = {}
+        self._checks: dict[int, list[NodeCheck]] = {}
+        """The checks of each local unit, including those of its addresses' links."""
+        self._users: dict[NodeCheck, list[int]] = {}
+        """The local units that depend on each check."""
+        self._missing = MissingUnits(host, self.report_all)
+        self._in_flight: set[int] = set()
+        """The units with a report that has not been delivered yet."""
+        self._asked: set[int] = set()
+        """The units for which the probes are checking again."""
+        self._is_guard_ready = False
+        self.load()
+
+    def load(self) -> None:
+        """Switch to the host's current table. Checks that have not changed keep their verdicts."""
+        cluster, before = self._host.table.cluster, self._probes
+        units = (unit for unit in cluster.units if unit.nodeid == self._host.context.nodeid)
+        self._checks = {
+            unit.number: [*_link_checks(unit), *cluster.groups[unit.group].node_checks] for unit in units
+        }
+        self._probes, self._users = {}, {}
+        for number, checks in self._checks.items():
+            for check in checks:
+                self._users.setdefault(check, []).append(number)
+        for check in self._users:
+            probe = self._probes[check] = before.get(check) or self._new_probe(check)
+            if before.pop(check, None) is None and self._is_guard_ready:
+                probe.start()
+        for probe in before.values():
+            probe.stop()
+        for name in self._missing.states.keys() - self._systemd_units():
+            del self._missing.states[name]
+        if self._is_guard_ready:
+            self._missing.query(self._systemd_units())
+        self.forget_reports()
+
+    def _new_probe(self, check: NodeCheck) -> Probe:
+        def is_serving() -> bool:
+            return any(self._neighbours.units[unit].running for unit in self._users[check])
+
+        return Probe(self._host, check, lambda: self._report_some(self._users[check]), is_serving)
+
+    def _systemd_units(self) -> set[str]:
+        units = (self._host.table.cluster.units[number] for number in self._checks)
+        return {one.systemd_unit for unit in units for one in unit.components} - {""}
+
+    def on_guard_ready(self) -> None:
+        """Start all probes. The guard has no requests of this daemon at this point."""
+        self._is_guard_ready = True
+        for probe in self._probes.values():
+            probe.start()
+        self._missing.query(self._systemd_units())
+
+    def on_unit_failed(self, unit: int) -> None:
+        """Find out whether a unit has failed because one of its systemd units has been removed."""
+        components = self._host.table.cluster.units[unit].components
+        self._missing.query(one.systemd_unit for one in components if one.systemd_unit)
+
+    def forget_reports(self) -> None:
+        """Allow the reports in flight to be repeated, because a merge or a reload may have dropped them."""
+        self._in_flight.clear()
+        self._asked.clear()
+
+    def on_delivered(self, sender: int, report: FitnessReport) -> None:
+        """React to any node's report, after the table has applied it."""
+        if sender == self._host.context.nodeid:
+            self._in_flight.discard(report.unit)
+        cluster = self._host.table.cluster
+        self._report_some(cluster.groups[cluster.units[report.unit].group].units)
+
+    def report_all(self) -> None:
+        """Send the reports that are due."""
+        self._report_some(self._checks)
+
+    def _report_some(self, units: Iterable[int]) -> None:
+        if self._host.table.all_have_ledger and self._may_report():
+            for number in units:
+                if number in self._checks and number not in self._in_flight:
+                    self._report(self._host.table.cluster.units[number])
+
+    def _report(self, unit: Unit) -> None:
+        table, number = self._host.table, unit.number
+        probes = [self._probes[check] for check in self._checks[number]]
+        if number in table.rechecking and number not in self._asked:
+            self._asked.add(number)
+            for probe in probes:
+                probe.check_again()
+        if any(probe.problem is None for probe in probes):
+            return
+        fitness = self._fitness(unit)
+        as_sent = fitness.reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        fitness = fitness._replace(reason=as_sent)
+        has_changed = fitness != table.fitness.get(number, FIT) or is_unreported(table, unit)
+        if has_changed or (number in self._asked and all(probe.is_settled for probe in probes)):
+            self._asked.discard(number)
+            self._in_flight.add(number)
+            self._host.send(FitnessReport(number, fitness))
+
+    def _fitness(self, unit: Unit) -> Fitness:
+        # A systemd unit keeps running after its file has been removed, and that is no reason to stop it.
+        for one in () if self._neighbours.units[unit.number].is_complete else unit.components:
+            if state := self._missing.states.get(one.systemd_unit):
+                return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")
+        failed = [(check, self._probes[check].problem or "") for check in self._checks[unit.number]]
+        failed = [(check, problem) for check, problem in failed if problem]
+        if not failed:
+            return FIT
+        reasons = (f"node check {one.name} fails: {why}" if one.name else why for one, why in failed)
+        weight = min(WEIGHT_MAX, sum(check.weight for check, _ in failed))
+        return Fitness(max(_shortfall(check) for check, _ in failed), weight, "; ".join(reasons))
+
+
+def _shortfall(check: NodeCheck) -> Shortfall:
+    if check.stops:
+        return Shortfall.REQUIRED_CHECK
+    return Shortfall.LINK if check.address else Shortfall.CHECK
+
+
+def _link_checks(unit: Unit) -> list[NodeCheck]:
+    addresses = (one for one in unit.components if one.kind is Kind.ADDRESS)
+    return [LINK_CHECK._replace(address=one.address, link=one.device) for one in addresses]

@@ -1,0 +1,137 @@
+"""The probes that test this node: commands, network links, and the existence of systemd units."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final
+
+from aisexec.config.types.cluster import NodeCheck
+from aisexec.services.base.programs import Command, Ran, Watched, describe_failure
+from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
+from aisexec.services.failover.amf.runner.strays import PROBE_TIMEOUT, UNITS_PER_QUERY
+
+MISSING_UNIT_INTERVAL: Final = 10.0
+"""Seconds between tests of whether a missing systemd unit has been installed."""
+
+
+class Probe:
+    """Runs one node check, and applies its `fall` and `rise`. Calls `on_result` after each result."""
+
+    def __init__(
+        self, host: Host, check: NodeCheck, on_result: Callable[[], None], is_serving: Callable[[], bool]
+    ) -> None:
+        self._host = host
+        self._check = check
+        self._on_result = on_result
+        self._is_serving = is_serving
+        self.problem: str | None = None if check.argv or check.name else ""
+        """The reason why the check counts as failed, "" if it passes, or None before its first verdict."""
+        self._streak = 0
+        """The number of consecutive results that contradict `problem`."""
+        self._is_due = False
+        """True if the latest result is older than a request to check again."""
+        self._request = 0
+        """The number of the timer or of the running command."""
+        self._watch = 0
+        self._link_problem = ""
+
+    @property
+    def is_settled(self) -> bool:
+        """True if the latest result is recent enough and agrees with the verdict."""
+        return self.problem is not None and not self._streak and not self._is_due
+
+    def start(self) -> None:
+        """Begin, or begin again after the guard has dropped all requests."""
+        self.stop()
+        check, host = self._check, self._host
+        if check.argv:
+            self._run()
+            return
+        self._watch, self._link_problem = host.dispatcher.register(self._on_link), ""
+        host.programs.watch_link(self._watch, check.address, check.link)
+        if self.problem != "" or self._streak:  # the guard is silent about a link that works
+            self._request = host.dispatcher.call_later(self._run, check.period)
+
+    def stop(self) -> None:
+        """Stop checking, and ignore the result of a command that is running."""
+        self._host.dispatcher.cancel(self._request)
+        if self._watch:
+            self._host.dispatcher.cancel(self._watch)
+            self._host.programs.unwatch(self._watch)
+        self._request = self._watch = 0
+
+    def check_again(self) -> None:
+        """Get a new result at once. A link needs none, because the kernel reports every change."""
+        if self._check.argv and self._request and self.is_settled:
+            self._is_due = True
+            self._host.dispatcher.cancel(self._request)
+            self._run()
+
+    def _run(self, timer: object = None) -> None:
+        check, host = self._check, self._host
+        if not check.argv:
+            self._count(self._link_problem)
+            return
+        self._request = host.dispatcher.register(self._on_ran)
+        command = Command(check.argv, {}, keeps=False, leased=False, user=check.user)
+        host.programs.run(self._request, f"node_check={check.name}", command, check.timeout)
+
+    def _on_ran(self, result: Ran) -> None:
+        self._count(describe_failure(result) if result.status or result.timed_out else "")
+
+    def _on_link(self, event: Watched) -> None:
+        self._link_problem = event.problem
+        self._host.dispatcher.cancel(self._request)
+        self._count(event.problem)
+
+    def _count(self, problem: str) -> None:
+        check, self._is_due = self._check, False
+        # `fall` protects a running service. Elsewhere a first failure or a dead link counts at once, so that
+        # the service is not started here in the meantime.
+        is_first = self.problem is None
+        is_urgent = (is_first or not check.argv) and not self._is_serving() if problem else is_first
+        self._streak = 0 if bool(problem) == bool(self.problem) else self._streak + 1
+        # The output of a command that keeps failing is not taken over, since each change would be multicast.
+        is_update = not self._streak and not check.argv
+        if is_urgent or is_update or self._streak >= (check.fall if problem else check.rise):
+            self.problem, self._streak = problem, 0
+        needs_timer = check.argv or self._streak
+        self._request = self._host.dispatcher.call_later(self._run, check.period) if needs_timer else 0
+        self._on_result()
+
+
+class MissingUnits:
+    """Finds the systemd units that this node lacks. Calls `on_result` after each answer from systemd."""
+
+    def __init__(self, host: Host, on_result: Callable[[], None]) -> None:
+        self._host = host
+        self._on_result = on_result
+        self.states: dict[str, str] = {}
+        """The LoadState of each unit that cannot be started."""
+        self._timer = 0
+
+    def query(self, units: Iterable[str]) -> None:
+        """Ask systemd about these units."""
+        names, host = sorted(set(units)), self._host
+        for first in range(0, len(names), UNITS_PER_QUERY):
+            batch = names[first : first + UNITS_PER_QUERY]
+            command = Command((*SHOW_LOAD_STATE, *batch), {}, keeps=False, leased=False)
+            number = host.dispatcher.register(partial(self._on_states, batch))
+            host.programs.run(number, "copies=systemd", command, PROBE_TIMEOUT)
+
+    def _on_states(self, batch: list[str], result: Ran) -> None:
+        states = result.output.split()
+        if result.status == 0 and len(states) == len(batch):  # otherwise systemd is away
+            for name, state in zip(batch, states, strict=True):
+                self.states.pop(name, None)
+                if state in MISSING_STATES:
+                    self.states[name] = state
+        self._host.dispatcher.cancel(self._timer)
+        if self.states:
+            self._timer = self._host.dispatcher.call_later(self._on_timer, MISSING_UNIT_INTERVAL)
+        self._on_result()
+
+    def _on_timer(self, timer: object) -> None:
+        self.query(self.states)

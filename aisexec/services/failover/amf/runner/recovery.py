@@ -1,0 +1,81 @@
+"""Escalation of failures: restart the component, then restart its unit, then fail over to another unit."""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Allowance, Group, Recovery
+from aisexec.services.failover.amf.drivers.environment import Fault
+
+RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 600.0
+"""The shortest and longest back-off in seconds before retrying a unit that has failed too often."""
+
+
+class Budget:
+    """A rate limiter: allows a fixed number of events per period. The first event starts the period."""
+
+    def __init__(self, allowance: Allowance) -> None:
+        self._allowance = allowance
+        self._since = float("-inf")
+        self._taken = 0
+
+    def take(self, now: float) -> bool:
+        """Count an event, and return True if it is within the limit."""
+        if now >= self._since + self._allowance.period:
+            self._since, self._taken = now, 0
+        self._taken += 1
+        return self._taken <= self._allowance.most
+
+
+class Backoff:
+    """An exponential back-off. The delay returns to `first` after `reset_after` seconds without a failure."""
+
+    def __init__(self, first: float, shortest: float, longest: float, reset_after: float) -> None:
+        self._first, self._shortest, self._longest, self._reset_after = first, shortest, longest, reset_after
+        self._last = float("-inf")
+        self._next = first
+
+    def next(self, now: float) -> float:
+        """Count a failure, and return the seconds to wait before the next attempt."""
+        if now - self._last > self._reset_after:
+            self._next = self._first
+        delay, self._last = self._next, now + self._next
+        self._next = min(max(2 * delay, self._shortest), self._longest)
+        return delay
+
+
+class Escalation:
+    """Counts the failures of one unit against its group's limits."""
+
+    def __init__(self, group: Group) -> None:
+        self._component_restarts = Budget(group.component_restarts)
+        self._unit_restarts = Budget(group.unit_restarts)
+        self._repairs = Budget(group.repairs)
+        self._start_delays = Backoff(0.0, 0.1, 1.0, group.component_restarts.period)
+        self._retry_delays = Backoff(RETRY_DELAY_MIN, RETRY_DELAY_MIN, RETRY_DELAY_MAX, group.repairs.period)
+        self._group = group
+
+    def allows_auto_repair(self, now: float) -> bool:
+        """Count a unit failure, and return True if the unit remains eligible for assignments."""
+        return self._repairs.take(now)
+
+    def next_start_delay(self, now: float) -> float:
+        """Return the seconds to wait before starting a failed component again."""
+        return self._start_delays.next(now)
+
+    def next_retry_delay(self, now: float) -> float:
+        """Return the seconds until a unit that has used up its automatic repairs is tried again."""
+        return self._retry_delays.next(now)
+
+    def choose(self, fault: Fault, now: float) -> Recovery:
+        """Return the recovery for a fault. APPLICATION_RESTART stands for a restart of the whole unit."""
+        wanted = fault.recovery
+        if wanted is Recovery.NO_RECOMMENDATION:
+            wanted = fault.component.recovery
+        if wanted not in (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART):
+            return wanted
+        may_restart_alone = wanted is Recovery.COMPONENT_RESTART and fault.component.restarts
+        if may_restart_alone and self._component_restarts.take(now):
+            return Recovery.COMPONENT_RESTART
+        if self._unit_restarts.take(now):
+            self._component_restarts = Budget(self._group.component_restarts)
+            return Recovery.APPLICATION_RESTART
+        return Recovery.COMPONENT_FAILOVER

@@ -1,0 +1,298 @@
+"""The control loop of one unit: compare what runs with what is assigned, take one step, and repeat.
+
+The loop is a coroutine. A step yields to wait for the guard, a timer or a client, and is resumed with the
+result. A unit takes only one step at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
+from aisexec.services.base.programs import Ended, Held, Watched, describe_exit
+from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
+from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
+from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
+from aisexec.services.failover.amf.messages import (
+    ErrorCleared,
+    TroubleReport,
+    UnitFailed,
+    UnitPresence,
+    UnitReport,
+)
+from aisexec.services.failover.amf.runner.recovery import Escalation
+from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
+from aisexec.services.failover.amf.runner.unit_steps import (
+    DEPENDENCY_POLL_INTERVAL,
+    PROMOTED_SUFFIX,
+    StartCancelled,
+    StopPostponed,
+    UnitSteps,
+)
+from aisexec_ipc.layouts.amf import Presence
+
+
+class UnitRunner:
+    """Receives the events of one unit and chooses its next step.
+
+    Calls `on_availability` when the local units that depend on this one may start or have to stop.
+    """
+
+    def __init__(
+        self, config: Unit, host: Host, neighbours: Neighbours, on_availability: Callable[[LocalUnit], None]
+    ) -> None:
+        self._waiter = Waiter(host.dispatcher, self._on_event)
+        self._env = UnitEnvironment(config, host, self._waiter)
+        self.unit = LocalUnit(self._env, neighbours)
+        self._reporter = UnitReporter(self.unit)
+        self._steps = UnitSteps(self.unit, self._reporter, lambda: on_availability(self.unit))
+        self._start_loop()
+
+    def _start_loop(self) -> None:
+        self._waiter.awaited, self._waiter.asked = 0, ""
+        self._retry_timer = 0
+        self._restart_requested = False
+        self._is_executing = False
+        self._steps_without_waiting = 0
+        self._loop = self._run()
+        next(self._loop)
+
+    # The loop.
+
+    def reconcile(self) -> None:
+        """Re-evaluate the unit: take the next step if none is in progress, or cancel an unwanted start."""
+        if self._is_executing:
+            return
+        unit, starting = self.unit, self.unit.starting
+        if starting and unit.mode is not Mode.HOLD and not unit.may_continue_start(starting):
+            self._resume(None, StartCancelled())
+        elif not self._waiter.awaited:
+            self._resume(None)
+        elif starting and unit.mode is Mode.RUN:
+            self._reporter.confirm_assignments(only_stops=True)
+        self._reporter.report_trouble()
+
+    def _resume(self, event: Any, error: Exception | None = None) -> None:
+        assert not self._is_executing, "a step must not resume its own unit"
+        self._waiter.awaited, self._is_executing, self._steps_without_waiting = 0, True, 0
+        try:
+            if error is None:
+                self._loop.send(event)
+            else:
+                self._loop.throw(error)
+        finally:
+            self._is_executing = False
+
+    def _run(self) -> Steps:
+        while True:
+            self._steps_without_waiting += 1
+            with suppress(StopPostponed):
+                yield from self._next_step() or self._steps.idle()
+            if self._steps_without_waiting > STEPS_AT_ONCE_MAX:
+                yield from self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+
+    def _next_step(self) -> Steps | None:
+        """Return the most urgent step, or None if there is nothing to do. Stops come before starts."""
+        unit, steps, faults, mode = self.unit, self._steps, self._env.faults, self.unit.mode
+        if mode is Mode.HOLD:
+            return None
+        follows_table = mode is Mode.RUN
+        if unit.components != unit.config.components:
+            unit.take_over_checks()
+        if unit.components != unit.config.components or (self._restart_requested and follows_table):
+            by_operator, self._restart_requested = self._restart_requested, False
+            if unit.has_controlled_running:
+                return steps.restart() if by_operator else steps.stop_all()
+            unit.components = unit.config.components
+            faults.clear()
+        if faults:
+            return steps.recover(next(faults[one.name] for one in unit.components if one.name in faults))
+        if unit.outdated:
+            return steps.stop_from(next(one for one in unit.components if one.name in unit.outdated))
+        if unit.to_readopt:
+            return steps.readopt(unit.to_readopt.pop())
+        if self._env.host.mode is Mode.STOP and unit.has_busy_dependents:
+            return None
+        if follows_table and unit.running and not unit.is_assigned_active and unit.has_active_followers:
+            # Wait for the units that run `with` and `after` this one to stop. The scheduler normally stops
+            # them first, but not when it resolves a conflict, or stops only one of several copies.
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        if unit.is_available and unit.is_winding_down:
+            steps.withdraw()
+        if unit.running and unit.is_held_up and unit.has_stopping_dependents:
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)  # a chain of dependencies stops from its end
+        return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
+
+    def _next_stop(self, *, follows_table: bool) -> Steps | None:
+        unit, steps = self.unit, self._steps
+        for component in reversed(unit.components):
+            if component.name in unit.running and unit.controls(component) and not unit.should_run(component):
+                return steps.demotion_before(component) or steps.stop(component)
+            if component.name == unit.agent.promoted and not unit.is_assigned_active:
+                return steps.demote(component)
+        return unit.csis.next_withdrawal(unit.running, follows_table=follows_table)
+
+    def _next_start(self, *, follows_table: bool) -> Steps | None:
+        unit = self.unit
+        if follows_table:
+            unit.is_unproven &= self._env.host.table.retained is not None
+            if unit.waits_for_conflict:
+                return _wait_for_change()
+            self._reporter.confirm_assignments(only_stops=True)
+            if unit.waits_for_excluded:
+                return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+        for component in unit.components:
+            if component.name not in unit.running and unit.should_run(component):
+                is_early = component.promotes and unit.waits_for_primary
+                return _wait_for_change() if is_early else self._steps.start(component)
+            if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
+                return _wait_for_change() if unit.waits_for_record else self._steps.promote(component)
+        if unit.config.is_sa_aware:
+            return unit.csis.next_assignment(unit.running, follows_table=follows_table)
+        return None
+
+    # Events from the guard and from timers.
+
+    def _on_event(self, event: Any) -> None:
+        unit = self.unit
+        if event.number == self._waiter.awaited:
+            self._resume(event)
+        elif isinstance(event, Ended):
+            self._on_exit(event)
+        elif isinstance(event, Watched):
+            unit.checks.on_watched(event, unit.components)
+        elif event.number in unit.checks:
+            if (fault := unit.checks.on_event(event, unit.running)) is not None:
+                self.on_fault(fault.component, fault.reason)
+        elif event.number == self._reporter.slow_step_timer:
+            self._reporter.on_slow_step()
+        elif event.number == self._retry_timer:
+            self._retry_timer = 0
+            self._env.host.send(ErrorCleared(unit.config.number))
+        self.reconcile()
+
+    def _on_exit(self, event: Ended) -> None:
+        for component in self.unit.components:
+            has_daemonised = component.aware and not event.status
+            if self._env.exit_requests.get(component.name) == event.number and not has_daemonised:
+                self.on_fault(component, describe_exit(event))
+
+    def on_guard_stopped_all(self) -> None:
+        """Reset the unit after the guard has stopped everything. External components keep running."""
+        unit = self.unit
+        external = {one.name for one in unit.components if one.kind is Kind.EXTERNAL} & unit.running
+        self._loop.close()
+        for name in unit.running - external:
+            unit.csis.forget(name)
+        unit.csis.on_interrupted()
+        unit.reset()
+        self._reporter.reset()
+        self._start_loop()
+        unit.running |= external
+
+    def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
+        """Adopt this unit's components that the guard kept running during a daemon restart."""
+        unit = self.unit
+        for component in unit.components:
+            if component.name not in held:
+                continue
+            _, key, number = held[component.name]
+            unit.running.add(component.name)
+            if key.removesuffix(PROMOTED_SUFFIX) in (component.key, component.full_key):
+                if key.endswith(PROMOTED_SUFFIX):
+                    unit.agent.promoted = component.name
+                self._env.exit_requests[component.name] = number
+                self._env.host.dispatcher.register(self._waiter, number)
+                unit.to_readopt.append(component)
+            else:
+                unit.outdated.add(component.name)
+                if key.endswith(PROMOTED_SUFFIX):
+                    unit.outdated_primary = component.name
+
+    # Events from clients.
+
+    def on_registered(self, component: Component) -> None:
+        """Handle the registration of a component's client."""
+        if not self.unit.controls(component):
+            self.unit.running.add(component.name)
+            self._reporter.send_registration(component, registered=True)
+        self.reconcile()
+
+    def on_unregistered(self, component: Component, reason: str) -> None:
+        """Handle an unregistration. It is a fault unless the component is external or is stopping."""
+        if component.kind is Kind.EXTERNAL:
+            self._steps.drop_external(component)
+        else:
+            self.unit.csis.forget(component.name)
+            if not self.unit.is_stopping(component):
+                self.on_fault(component, reason)
+        self._stop_awaiting_answer(component)
+        self.reconcile()
+
+    def on_fault(self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION) -> None:
+        """Record a component's failure, and stop waiting for it to answer a callback."""
+        self.unit.add_fault(component, reason, recovery)
+        proxy_will_answer = self.unit.is_stopping(component) and component.kind is Kind.EXTERNAL
+        if component.name in self.unit.running and not proxy_will_answer:
+            self._stop_awaiting_answer(component)
+
+    def _stop_awaiting_answer(self, component: Component) -> None:
+        if self._waiter.awaited and self._waiter.asked == component.name:
+            self._env.host.dispatcher.cancel(self._waiter.awaited)
+            self._resume(NoAnswer())
+
+    # Events from the cluster.
+
+    def on_report_delivered(self, report: UnitReport) -> None:
+        """Handle the delivery of one of this unit's own reports."""
+        unit = self.unit
+        if isinstance(report, UnitPresence):
+            self._reporter.on_presence_delivered(report.presence)
+        elif isinstance(report, TroubleReport):
+            self._reporter.on_trouble_delivered()
+        elif isinstance(report, UnitFailed):
+            unit.failure = ""
+            if not (unit.auto_repair or self._is_barred):
+                unit.start_delay = unit.retry_delay  # it had no assignment, so the table recorded no fault
+            self._schedule_retry()
+            self.reconcile()
+
+    def on_claim_delivered(self) -> None:
+        """Report the unit's presence again, after this node's `NodeRunning` message has reset it."""
+        unit = self.unit
+        unit.is_unproven = unit.lacks_proof
+        if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
+            self._reporter.send_presence(Presence.INSTANTIATED)
+
+    def resend_reports(self) -> None:
+        """Repeat the reports that other nodes may have missed."""
+        self._reporter.resend()
+        self._schedule_retry()
+
+    @property
+    def _is_barred(self) -> bool:
+        return bool(self._env.host.table.units[self.unit.config.number].fault)
+
+    def _schedule_retry(self) -> None:
+        """Arrange to clear the fault of a failed unit after its retry delay."""
+        if all(map(self.unit.controls, self.unit.components)) and not self._retry_timer and self._is_barred:
+            self._retry_timer = self._env.host.dispatcher.call_later(self._waiter, self.unit.retry_delay)
+
+    def restart(self) -> None:
+        """Restart the unit's running components at an operator's request."""
+        self._restart_requested = self.unit.has_controlled_running
+        self.reconcile()
+
+    def reconfigure(self, config: Unit) -> None:
+        """Switch to the unit's description in a reloaded amf.conf."""
+        old, self._env.unit = self._env.unit, config
+        if old.group != config.group or old.components != config.components:
+            self.unit.escalation = Escalation(self.unit.group)
+        self.unit.csis.renumber()
+
+
+def _wait_for_change() -> Steps:
+    yield

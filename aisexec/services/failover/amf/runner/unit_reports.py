@@ -1,0 +1,153 @@
+"""The messages with which a unit reports its progress to all nodes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import Component
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.limits import TEXT_MAX, TROUBLE_DELAY
+from aisexec.services.failover.amf.messages import (
+    AssignmentDone,
+    ComponentPresence,
+    StepPending,
+    TroubleReport,
+    UnitFailed,
+    UnitPresence,
+)
+from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
+from aisexec_ipc.layouts.amf import Presence
+
+SLOW_STEP_TIME: Final = 1.0
+"""Seconds after which a unit reports which component it is still starting or stopping."""
+
+
+class UnitReporter:
+    """Sends the reports of one unit, and remembers those in flight so that none is sent twice."""
+
+    def __init__(self, unit: LocalUnit) -> None:
+        self._unit = unit
+        self._env = unit.env
+        self._trouble_delay: Alarm | None = None
+        self._is_trouble_in_flight = False
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the reports in flight and the slow-step timer."""
+        self._confirmed: dict[int, int] = {}
+        """For each instance, the serial number of the latest assignment that this unit has confirmed."""
+        self._presence: Presence | None = None
+        """The presence state in a report that is still in flight, or None."""
+        self.slow_step_timer = 0
+
+    def resend(self) -> None:
+        """Repeat the reports that other nodes may have missed.
+
+        Registrations and a failure are sent now. Presence and confirmations are sent by the unit's next step.
+        """
+        unit, host = self._unit, self._env.host
+        self._confirmed.clear()
+        self._presence = None
+        registered_on = host.table.units[unit.config.number].registered_on
+        for index, component in enumerate(unit.components):
+            running, known = component.name in unit.running, registered_on.get(index) == host.context.nodeid
+            if not unit.controls(component) and running is not known:
+                host.send(ComponentPresence(unit.config.number, index, running))
+        if unit.failure:
+            self.send_failure()
+        self.on_trouble_delivered()
+
+    def send_presence(self, presence: Presence, note: str = "") -> None:
+        """Report the unit's presence state, with an optional note for the history."""
+        self._presence = presence
+        self._env.host.send(UnitPresence(self._unit.config.number, presence, note))
+
+    def on_presence_delivered(self, presence: Presence) -> None:
+        """Note that the table now shows the presence state that was sent."""
+        if presence == self._presence:
+            self._presence = None
+
+    def report_trouble(self, *, has_lasted: bool = False) -> None:
+        """Bring the table's record of the unit's trouble up to date. New trouble waits for TROUBLE_DELAY."""
+        host, config = self._env.host, self._unit.config
+        reason, has_failed = self._unit.trouble
+        reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        known = host.table.troubles.get(config.number)
+        if not reason and self._trouble_delay is not None:
+            self._trouble_delay.cancel()
+        is_current = (reason, has_failed) == (known[:2] if known else ("", False))
+        if is_current or self._is_trouble_in_flight or not config.nodeid:
+            return
+        if known or has_lasted:
+            self._is_trouble_in_flight = True
+            host.send(TroubleReport(config.number, reason, has_failed))
+        elif self._trouble_delay is None or not self._trouble_delay.pending:
+            self._trouble_delay = host.context.call_later(TROUBLE_DELAY, self._on_trouble_lasted)
+
+    def _on_trouble_lasted(self) -> None:
+        self.report_trouble(has_lasted=True)
+
+    def on_trouble_delivered(self) -> None:
+        """Note that no report of trouble is in flight any more, and send the next one if it is due."""
+        self._is_trouble_in_flight = False
+        self.report_trouble()
+
+    def send_registration(self, component: Component, *, registered: bool) -> None:
+        """Report that an externally started component has registered or unregistered."""
+        for index in self._indexes(component):
+            self._env.host.send(ComponentPresence(self._unit.config.number, index, registered))
+
+    def send_failure(self, *, node_failed: bool = False) -> None:
+        """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""
+        unit = self._unit
+        serial = max((one.serial for one in unit.assignments.values()), default=0)
+        message = UnitFailed(unit.config.number, serial, unit.failure, unit.auto_repair, node_failed)
+        self._env.host.send(message)
+
+    def send_steady_state(self) -> None:
+        """Report the presence state and confirm all assignments. Called when the unit has no step left."""
+        unit, config = self._unit, self._unit.config
+        floating = not config.nodeid
+        if unit.mode is not Mode.RUN or (floating and not unit.running):
+            return
+        presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
+        known = self._presence or self._env.host.table.units[config.number].presence
+        # The table derives the presence of a unit that is not SA-aware from its assignments, except after a
+        # restart or a stop that has succeeded after all.
+        reports_presence = config.is_sa_aware or known in (Presence.RESTARTING, Presence.TERMINATION_FAILED)
+        if reports_presence and not floating and presence is not known:
+            self.send_presence(presence)
+        self.confirm_assignments(only_stops=unit.is_held_up)
+
+    def confirm_assignments(self, *, only_stops: bool) -> None:
+        """Confirm pending assignments. With `only_stops`, confirm only those whose work has stopped.
+
+        Stops are confirmed as early as possible, because other nodes wait for them.
+        """
+        unit = self._unit
+        for instance, one in unit.assignments.items():
+            has_stopped = one.role not in (ACTIVE, STANDBY) and not unit.may_serve(instance)
+            is_pending = not one.done and self._confirmed.get(instance) != one.serial
+            if is_pending and (has_stopped or not only_stops):
+                self._confirmed[instance] = one.serial
+                self._env.host.send(AssignmentDone(unit.config.number, instance, one.serial))
+
+    def start_slow_step_timer(self) -> None:
+        """Start the timer that reports a slow start or stop. Units with one component do not report this."""
+        dispatcher, several = self._env.host.dispatcher, len(self._unit.components) > 1
+        dispatcher.cancel(self.slow_step_timer)
+        self.slow_step_timer = dispatcher.call_later(self._env.waiter, SLOW_STEP_TIME) if several else 0
+
+    def on_slow_step(self) -> None:
+        """Report the component that is still being started or stopped."""
+        unit, self.slow_step_timer = self._unit, 0
+        if unit.subject is not None and (indexes := self._indexes(unit.subject)):
+            stopping = unit.activity is Activity.STOPPING
+            message = StepPending(unit.config.number, unit.group.instances[0], indexes[0], stopping)
+            self._env.host.send(message)
+
+    def _indexes(self, component: Component) -> list[int]:
+        """Return a list with the component's index in the current amf.conf, or [] if it was removed."""
+        return [index for index, one in enumerate(self._unit.config.components) if one.name == component.name]

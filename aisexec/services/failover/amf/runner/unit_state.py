@@ -1,0 +1,436 @@
+"""The local state of a unit: which of its components run, and which ones should."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
+
+from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
+from aisexec.services.failover.amf.drivers import csi_assignments
+from aisexec.services.failover.amf.drivers.address import AddressDriver
+from aisexec.services.failover.amf.drivers.agent import AgentDriver
+from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.failover.amf.drivers.environment import Fault, Mode, UnitEnvironment
+from aisexec.services.failover.amf.drivers.mount import MountDriver
+from aisexec.services.failover.amf.drivers.process import ProcessDriver
+from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
+from aisexec.services.failover.amf.messages import RunningUnit
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.checks import Checks
+from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
+from aisexec.services.failover.amf.runner.strays import Strays
+from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec_ipc.layouts.amf import HaState
+
+_STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
+"""The roles in which a component with the `standby` option keeps running once it has started."""
+
+_OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
+"""The kinds of component that an operator can restart by hand during maintenance."""
+
+
+def _unit_part(component: str) -> str:
+    """Return the part of a component's name that identifies its unit."""
+    return component.partition(",safSu=")[2]
+
+
+class Activity(Enum):
+    """Whether a unit is starting or stopping a component. It returns to IDLE between any two activities."""
+
+    IDLE = auto()
+    STARTING = auto()
+    STOPPING = auto()
+
+
+@dataclass(slots=True)
+class Neighbours:
+    """The state shared by all units on this node, which they need to honour their dependencies."""
+
+    strays: Strays
+    units: dict[int, LocalUnit] = field(default_factory=dict)
+    new: set[str] = field(default_factory=set)
+    """The names of the units that a reload has added and that must not start yet."""
+    unstoppable: set[str] = field(default_factory=set)
+    """The components whose stop has failed, and for which the node is to be fenced."""
+
+
+class LocalUnit:
+    """The state and the drivers of one unit on this node."""
+
+    def __init__(self, env: UnitEnvironment, neighbours: Neighbours) -> None:
+        self.env = env
+        self.neighbours = neighbours
+        self.components = env.unit.components
+        """The components as configured when they were started. A reload may have changed `config` since."""
+        self.running: set[str] = set()
+        """The names of the components that run or may run."""
+        self.removed_with: list[LocalUnit] | None = None
+        """All units removed by the reload that removed this one, or None if it is still configured."""
+        self.csis = CsiAssignments(env, self.add_fault)
+        self.agent = AgentDriver(env)
+        self.proxied = ProxiedDriver(env, self.csis)
+        self.drivers: Mapping[Kind, ProcessDriver] = dict.fromkeys(Kind, ProcessDriver(env)) | {
+            Kind.AGENT: self.agent,
+            Kind.ADDRESS: AddressDriver(env),
+            Kind.MOUNT: MountDriver(env),
+            Kind.EXTERNAL: self.proxied,
+        }
+        self.checks = Checks(env, self.drivers)
+        self.escalation = Escalation(self.group)
+        self.retry_delay = RETRY_DELAY_MIN
+        """Seconds until the unit is tried again after it has failed too often."""
+        self.reset()
+
+    def reset(self) -> None:
+        """Return to the state in which nothing runs."""
+        self.running.clear()
+        self.checks.clear()
+        self.env.faults.clear()
+        self.agent.promoted = ""
+        self.activity = Activity.IDLE
+        self.subject: Component | None = None
+        """The component that is being started or stopped, or None while the unit is IDLE."""
+        self.has_failed_stop = False
+        """True while the stop of `subject` is being retried."""
+        self.outdated: set[str] = set()
+        """The components that were started before a daemon restart and whose configuration has changed."""
+        self.outdated_primary = ""
+        """The component that was promoted when it became outdated. The guard demotes it as it stops it."""
+        self.to_readopt: list[Component] = []
+        """The components that kept running during a daemon restart and are not being monitored yet."""
+        self.failure = ""
+        """The reason for the unit's failure. It is cleared when the `UnitFailed` message is delivered."""
+        self.stopping_for = ""
+        """The failure because of which the unit is being stopped. It then becomes `failure`."""
+        self.auto_repair = False
+        """True if the latest failure leaves the unit eligible for assignments."""
+        self.start_delay = 0.0
+        """Seconds to wait before the next start, because of a failure."""
+        self.failed_starts: dict[str, int] = {}
+        """The number of attempts that have failed, for each component that gets another one."""
+        self.is_unproven = False
+        """True if the unit was reported as active only because it might be: it has a stray that could not be
+        stopped, or an SA-aware process of an earlier daemon whose role is unknown.
+        """
+        self.takes_over_stray = False
+        """True while a component is being started that was a stray, and so may be active already."""
+        self.is_available = False
+        """True if units that depend on this one may run. It stays True while a single component restarts."""
+
+    def enter(self, activity: Activity, component: Component | None = None) -> None:
+        """Begin starting or stopping a component, or return to IDLE."""
+        assert Activity.IDLE in (self.activity, activity), "a unit handles one component at a time"
+        assert (component is None) == (activity is Activity.IDLE)
+        self.activity, self.subject = activity, component
+
+    def add_fault(
+        self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION
+    ) -> None:
+        """Record the failure of a running component. The unit's next step will recover from it."""
+        if component.promotes and component.name != self.agent.promoted:
+            recovery = Recovery.COMPONENT_RESTART  # an unpromoted replica has no work to fail over
+        if component.name in self.running:
+            recheck = self.is_in_maintenance and component.kind in _OPERATOR_CAN_START
+            self.env.faults.setdefault(component.name, Fault(component, reason, Recovery(recovery), recheck))
+
+    def take_over_checks(self) -> None:
+        """Switch to the configured components without stopping any, if only their checks have changed."""
+        old, new, faults = self.components, self.config.components, self.env.faults
+        if [one.setup for one in old] != [one.setup for one in new]:
+            return
+        self.components = new
+        for before, after in zip(old, new, strict=True):
+            if before in self.to_readopt:
+                self.to_readopt[self.to_readopt.index(before)] = after
+            elif after.name in self.running:
+                self.checks.replace(before, after)
+            if after.name in faults:
+                faults[after.name] = faults[after.name]._replace(component=after)
+
+    # The configuration and the table.
+
+    @property
+    def config(self) -> Unit:
+        """The unit's configuration. A unit that a reload has removed keeps its last configuration."""
+        return self.env.unit
+
+    @property
+    def group(self) -> Group:
+        """The service group that the unit belongs to."""
+        return self.env.host.table.cluster.groups[self.config.group]
+
+    @property
+    def assignments(self) -> dict[int, Assignment]:
+        """The unit's assignments, by instance."""
+        return self.env.host.table.unit_assignments[self.config.number]
+
+    @property
+    def is_assigned_active(self) -> bool:
+        """True if the unit is assigned ACTIVE for some instance, whether or not it has confirmed."""
+        return any(one.role is ACTIVE for one in self.assignments.values())
+
+    @property
+    def is_in_maintenance(self) -> bool:
+        """True if the unit's node is in maintenance."""
+        return self.env.host.table.is_in_maintenance(self.config.nodeid)
+
+    @property
+    def mode(self) -> Mode:
+        """What this unit may do now. This is the node's mode, with two exceptions.
+
+        It is STOP while the unit's failure is being reported, and HOLD during maintenance or while a reload
+        holds the new unit back.
+        """
+        if self.env.host.mode is Mode.STOP or self.failure:
+            return Mode.STOP
+        if self.is_in_maintenance or self.config.name in self.neighbours.new:
+            return Mode.HOLD
+        return self.env.host.mode
+
+    # What runs.
+
+    @property
+    def starting(self) -> Component | None:
+        """The component that is being started, if any."""
+        return self.subject if self.activity is Activity.STARTING else None
+
+    def is_stopping(self, component: Component) -> bool:
+        """Return True if this component is being stopped."""
+        subject = self.subject if self.activity is Activity.STOPPING else None
+        return subject is not None and subject.name == component.name
+
+    def controls(self, component: Component) -> bool:
+        """Return True if AMF starts and stops the component, directly or through a proxy."""
+        return component.kind is not Kind.EXTERNAL or self.proxied.controls(component)
+
+    @property
+    def has_controlled_running(self) -> bool:
+        """True if a component that AMF starts and stops is running."""
+        return any(one.name in self.running for one in self.components if self.controls(one))
+
+    @property
+    def is_busy(self) -> bool:
+        """True if a component that AMF starts and stops is running, or an SA-aware one may be active."""
+        return self.has_controlled_running or self.csis.may_be_active
+
+    @property
+    def stop_timeout(self) -> float:
+        """The sum of the timeouts for demoting and stopping the components that run."""
+        running = (one for one in self.components if one.name in self.running)
+        return sum(self.drivers[one.kind].stop_timeout(one) for one in running)
+
+    @property
+    def is_complete(self) -> bool:
+        """True if all components run as amf.conf describes them."""
+        return not self.outdated and all(one.name in self.running for one in self.components)
+
+    @property
+    def has_stuck_stray(self) -> bool:
+        """True if a component of the unit, even one that a reload has replaced, is a stray that is stuck."""
+        stuck = {_unit_part(name) for name in self.neighbours.strays.stuck}
+        return bool(stuck) and any(_unit_part(one.name) in stuck for one in self.config.components)
+
+    @property
+    def runs_outdated(self) -> bool:
+        """True if a component runs, or is still stopping, under an earlier amf.conf."""
+        if self.outdated:
+            return True
+        old, new = self.components, self.config.components
+        return self.is_busy and old != new and [one.setup for one in old] != [one.setup for one in new]
+
+    @property
+    def replica(self) -> Component | None:
+        """The promotable component among `components`, if there is one."""
+        return next((one for one in self.components if one.promotes), None)
+
+    @property
+    def claim(self) -> RunningUnit | None:
+        """The unit's entry for a `NodeRunning` message, or None if the unit is doing no work."""
+        by_csis = self.config.is_sa_aware and not self.outdated
+        has_active_step = bool(self._active_steps) or self.takes_over_stray
+        if not self.is_busy or (by_csis and not (self.csis.has_any or has_active_step)):
+            return None
+        is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
+        active = self.csis.may_be_active if by_csis else self.replica is None or is_promoted
+        complete = self.is_complete and self.activity is Activity.IDLE and (active or not has_active_step)
+        return RunningUnit(self.config.number, standby=not (active or has_active_step), complete=complete)
+
+    @property
+    def _active_steps(self) -> list[Component]:
+        """The running components that only an active unit has, whatever its replica or its clients do."""
+        running = (one for one in self.components if one.name in self.running and self.controls(one))
+        return [one for one in running if not (one.aware or one.standby)]
+
+    @property
+    def lacks_proof(self) -> bool:
+        """True if the unit may be active, but nothing shows that the cluster had made it so."""
+        has_unknown_role = self.config.is_sa_aware and bool(self.outdated) and not self._active_steps
+        return has_unknown_role or (not self.running and self.has_stuck_stray)
+
+    @property
+    def serves_unlisted_instance(self) -> bool:
+        """True if a component runs for an instance for which the table does not show the unit as active."""
+        instances = self.env.host.table.cluster.instances
+        listed = {instances[number].label for number, one in self.assignments.items() if one.may_be_active}
+        return any(one.instance and one.instance not in listed for one in self._active_steps)
+
+    @property
+    def trouble(self) -> tuple[str, bool]:
+        """What is wrong with the unit, or "", and whether that is a failure and not just a failing check."""
+        for name, fault in self.env.faults.items():
+            return f"{short_name(name)} {fault.reason}", True
+        if self.stopping_for:
+            return self.stopping_for, True
+        for name, problem in self.checks.problems.items():
+            return f"{short_name(name)} {problem}", False
+        return "", False
+
+    def may_serve(self, instance: int) -> bool:
+        """Return True if some component may still be doing the active work of an instance."""
+        unwanted = (one for one in self.components if one.name in self.running and not one.aware)
+        if self.takes_over_stray or self.has_stuck_stray or any(not self.should_run(one) for one in unwanted):
+            return True
+        return bool(self.env.faults or self.agent.promoted) or self.csis.may_serve(instance)
+
+    # What should run.
+
+    def should_run(self, component: Component) -> bool:
+        """Return True if AMF should have this component running now."""
+        table = self.env.host.table
+        if self.mode is not Mode.RUN or not self.controls(component):
+            return False
+        if component.aware:
+            return table.should_instantiate(self.config)
+        if self.lacks_dependency:
+            return False
+        roles: tuple[HaState, ...] = (ACTIVE,)
+        if component.standby:
+            roles = _STANDBY_KEEPS_RUNNING if component.name in self.running else csi_assignments.FIRST_ROLES
+        return any(
+            one.role in roles and component.instance in ("", table.cluster.instances[number].label)
+            for number, one in self.assignments.items()
+        )
+
+    def may_continue_start(self, component: Component) -> bool:
+        """Return True if a start in progress should continue, and False if it should be cancelled.
+
+        An OCF agent's start continues once it has begun, because a stop might find nothing to stop yet.
+        """
+        if component.kind is Kind.AGENT and component.name in self.running:
+            return True
+        earlier = self.components[: self.components.index(component)] if self.config.in_order else ()
+        return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
+
+    @property
+    def waits_for_conflict(self) -> bool:
+        """True if another node may be running one of this unit's instances.
+
+        The unit must then neither start components nor confirm assignments.
+        """
+        table, number = self.env.host.table, self.config.number
+        for instance, one in self.assignments.items():
+            if one.done and one.may_be_active and table.conflicts(instance, number):
+                return True  # it was assigned from an outdated table
+            if one.done or not one.may_be_active:
+                continue
+            if one.role is ACTIVE and self.is_unproven and table.retained is not None:
+                return True  # what may be active here does not prove that the absent peer runs nothing
+            if self.config.is_sa_aware:
+                if one.role is ACTIVE and table.conflicts(instance, number):
+                    return True
+                continue
+            if one.role is not ACTIVE:
+                return self.has_stuck_stray
+            if table.is_contested(instance, number):
+                return True
+        return False
+
+    @property
+    def data_state(self) -> DataState:
+        """Whether the unit's replica has the service's current data."""
+        return self.env.host.table.data_state(self.group, self.config.nodeid)
+
+    @property
+    def waits_for_primary(self) -> bool:
+        """True if the replica must not start yet, because its `prepare` needs a primary to catch up with."""
+        if self.replica is None or not self.replica.prepare or self.data_state is DataState.CURRENT:
+            return False
+        return not self.env.host.table.has_primary(self.group)
+
+    @property
+    def waits_for_record(self) -> bool:
+        """True if the replica's promotion has to be stored first. A stale replica fails instead."""
+        host = self.env.host
+        if not host.table.guards_replicas(self.group) or self.data_state is DataState.STALE:
+            return False
+        return self.config.group not in host.recorded_primaries
+
+    # Dependencies on other units of this node.
+
+    @property
+    def dependents(self) -> list[LocalUnit]:
+        """The local units that run `after` this one."""
+        if self.config.group not in self.env.host.table.ties.needed:
+            return []
+        units = self.neighbours.units.values() if self.removed_with is None else self.removed_with
+        return [other for other in units if self.config.group in other.group.needs]
+
+    @property
+    def has_busy_dependents(self) -> bool:
+        """True if a local unit that runs `after` this one has not stopped."""
+        return any(other.is_busy for other in self.dependents)
+
+    @property
+    def has_stopping_dependents(self) -> bool:
+        """True if a local unit that runs `after` this one is stopping because a dependency is unavailable."""
+        return any(other.is_busy and other.is_held_up for other in self.dependents)
+
+    @property
+    def has_active_followers(self) -> bool:
+        """True if a local unit that runs both `with` and `after` this one is active or is still stopping."""
+        followers = (other for other in self.dependents if self.config.group in other.group.beside)
+        return any(other.is_busy and (other.is_assigned_active or other._is_active) for other in followers)
+
+    @property
+    def is_winding_down(self) -> bool:
+        """True if components run, but none of them should."""
+        return self.has_controlled_running and not any(map(self.should_run, self.components))
+
+    @property
+    def is_held_up(self) -> bool:
+        """True if the unit must not do its assigned work, because a local dependency is not available."""
+        return self.lacks_dependency and not self.config.is_sa_aware
+
+    @property
+    def waits_for_excluded(self) -> bool:
+        """True if the unit is about to become active beside a service that it must stay `apart` from.
+
+        The scheduler waits for that service to stop, but a table from a merge may not show that it runs here.
+        """
+        excluded = self.env.host.table.ties.excluded[self.config.group]
+        if not excluded or not self.is_assigned_active or self._is_active:
+            return False
+        others = (other for other in self.neighbours.units.values() if other.config.group in excluded)
+        return any(other._is_active or other.has_stuck_stray for other in others)
+
+    @property
+    def _is_active(self) -> bool:
+        return self.claim is not None and not self.claim.standby
+
+    @property
+    def lacks_dependency(self) -> bool:
+        """True if this unit runs `after` a local unit that is assigned ACTIVE but is not available yet."""
+        needs = self.group.needs
+        needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
+        return bool(needs) and any(other.is_assigned_active and not other.is_available for other in needed)
+
+    def is_any_proxied_running(self, names: Container[str]) -> bool:
+        """Return True if any of the named components is running on this node under a proxy's control."""
+        return any(
+            one.name in names and one.name in other.running and other.proxied.controls(one)
+            for other in self.neighbours.units.values()
+            for one in other.config.components
+        )

@@ -1,0 +1,316 @@
+"""The steps that a unit can take, as coroutines: start, stop, promote, demote and recover."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from aisexec.config.types.cluster import Component, Kind, Recovery
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import Fault, Mode
+from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
+from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec_ipc.layouts.amf import AmfNotice, Presence
+
+DEPENDENCY_POLL_INTERVAL: Final = 0.05
+"""Seconds between tests of whether the dependents of a unit or component have stopped."""
+
+UNFENCED_POLL_INTERVAL: Final = 1.0
+"""Seconds between tests of whether the node is unfenced, while a unit waits to retry its start."""
+
+PROMOTED_SUFFIX: Final = "+"
+"""The suffix that marks a component as promoted in the key that the guard stores for it."""
+
+_NODE_RECOVERIES: Final = (
+    Recovery.NODE_SWITCHOVER, Recovery.NODE_FAILOVER, Recovery.NODE_FAILFAST, Recovery.CLUSTER_RESET,
+)  # fmt: skip
+
+
+class StartCancelled(Exception):
+    """Thrown into `UnitSteps.start` when the component should no longer run."""
+
+
+class StopPostponed(Exception):
+    """Raised to interrupt a sequence of stops, because the node has entered maintenance."""
+
+
+class UnitSteps:
+    """The steps of one unit. Calls `on_availability` when dependent units may start or have to stop."""
+
+    def __init__(self, unit: LocalUnit, reporter: UnitReporter, on_availability: Callable[[], None]) -> None:
+        self._unit = unit
+        self._env = unit.env
+        self._reporter = reporter
+        self._on_availability = on_availability
+
+    @property
+    def _now(self) -> float:
+        return self._env.host.context.now
+
+    def idle(self) -> Steps:
+        """Report that the unit has reached its assigned state, and wait for a change."""
+        self._reporter.send_steady_state()
+        if self._unit.mode is not Mode.HOLD:
+            self._unit.failed_starts.clear()
+        if self._unit.running and not self._unit.is_available:
+            self._unit.is_available = True
+            self._on_availability()
+        yield
+
+    def withdraw(self) -> None:
+        """Tell the local dependents that the unit is about to stop."""
+        self._unit.is_available = False
+        self._on_availability()
+
+    # Starting.
+
+    def start(self, component: Component) -> Steps:
+        """Make one attempt to start a component, and fail the unit if it was the last one allowed.
+
+        Nothing waits between the decision to start and counting as running, or the unit could be reported
+        as stopped in between. So a delay is a step of its own, after which the unit decides again.
+        """
+        unit, name = self._unit, component.name
+        if unit.start_delay:
+            yield from self._back_off(component)
+            return
+        if problem := self._env.host.unfencing_problem:
+            yield from self._fail(f"the node is not unfenced: {problem}")
+            return
+        failures = unit.failed_starts.pop(name, 0) + 1
+        unit.enter(Activity.STARTING, component)
+        self._reporter.start_slow_step_timer()
+        unit.running.add(name)
+        driver = unit.drivers[component.kind]
+        unit.takes_over_stray = unit.neighbours.strays.forget(name)
+        try:
+            if unit.takes_over_stray:
+                yield from driver.take_over(component)
+            problem = yield from driver.start(component)
+        except StartCancelled:
+            return
+        finally:
+            unit.takes_over_stray = False
+            unit.enter(Activity.IDLE)
+        if not problem:
+            self._keep_across_restart(component)
+            unit.checks.start(component)
+            return
+        yield from self.stop(component)
+        unit.start_delay = unit.escalation.next_start_delay(self._now)
+        if not unit.should_run(component):
+            return
+        if failures >= component.attempts + component.late_attempts:
+            yield from self._fail(f"{short_name(name)} failed to start: {problem}")
+            return
+        unit.failed_starts[name] = failures
+        if failures >= component.attempts:
+            unit.start_delay = max(unit.start_delay, component.pause)
+
+    def _back_off(self, component: Component) -> Steps:
+        """Wait before a start. If the node is not unfenced, the wait ends as soon as it is."""
+        unit, host = self._unit, self._env.host
+        left, unit.start_delay = unit.start_delay, 0.0
+        unit.enter(Activity.STARTING, component)
+        try:
+            if not host.unfencing_problem:
+                self._reporter.start_slow_step_timer()
+                yield from self._env.waiter.sleep(left)
+                return
+            while left > 0 and host.unfencing_problem:
+                yield from self._env.waiter.sleep(min(left, UNFENCED_POLL_INTERVAL))
+                left -= UNFENCED_POLL_INTERVAL
+        except StartCancelled:
+            pass
+        finally:
+            unit.enter(Activity.IDLE)
+
+    def readopt(self, component: Component) -> Steps:
+        """Resume monitoring a component that kept running during a daemon restart."""
+        if component.name in self._unit.running:
+            if component.kind is Kind.AGENT:
+                yield from self._unit.agent.readopt(component)
+            self._keep_across_restart(component)  # the guard may have the key of release 1.3.4
+            self._unit.checks.start(component)
+
+    def _keep_across_restart(self, component: Component) -> None:
+        """Tell the guard to keep a component running during a daemon restart.
+
+        SA-aware components are excluded, because they would lose their connection to the daemon.
+        """
+        if not component.aware:
+            suffix = PROMOTED_SUFFIX if component.name == self._unit.agent.promoted else ""
+            self._env.host.programs.keep(component.name, component.key + suffix)
+
+    # Replicas.
+
+    def promote(self, component: Component) -> Steps:
+        """Promote a replica, and record a fault if that fails."""
+        unit = self._unit
+        if unit.data_state is DataState.STALE:  # it was adopted, or fell behind during a handover
+            yield from self._fail(f"{short_name(component.name)} was not promoted: its data is out of date")
+            return
+        unit.checks.pause(component)
+        unit.agent.promoted = component.name
+        self._keep_across_restart(component)  # first, so that a restarted daemon does not report a standby
+        if problem := (yield from unit.agent.change_role(component, "promote")):
+            unit.add_fault(component, f"failed to be promoted: {problem}")
+        else:
+            unit.checks.schedule(component)
+
+    def demote(self, component: Component) -> Steps:
+        """Demote a replica, and stop it if that fails."""
+        unit = self._unit
+        unit.checks.pause(component)
+        if (yield from unit.agent.change_role(component, "demote")):
+            yield from self.stop(component)
+            unit.agent.promoted = ""
+        else:
+            self._keep_across_restart(component)
+            unit.checks.schedule(component)
+
+    def demotion_before(self, component: Component) -> Steps | None:
+        """Return the step that demotes the unit's replica, if that must precede stopping `component`.
+
+        A promoted replica is demoted before it is stopped, and before any of the unit's addresses is removed.
+        """
+        replica = self._unit.replica
+        if replica is None or not self._unit.agent.promoted:
+            return None
+        return self.demote(replica) if component is replica or component.kind is Kind.ADDRESS else None
+
+    # Failures.
+
+    def restart(self) -> Steps:
+        """Stop all components for an operator's restart command. Later steps start them again."""
+        self._reporter.send_presence(Presence.RESTARTING, "restarting at an operator's request")
+        yield from self.stop_all()
+
+    def recover(self, fault: Fault) -> Steps:
+        """Recover from a fault by restarting the component, restarting the unit, or failing over."""
+        unit, component = self._unit, fault.component
+        if not unit.controls(component):
+            unit.csis.quiesce_unresponsive(component.name)
+            self._env.host.registry.registered.pop(component.name, None)
+            self.drop_external(component)
+            return
+        if fault.in_maintenance and not (yield from unit.drivers[component.kind].check_now(component)):
+            del self._env.faults[component.name]
+            unit.checks.start(component)
+            return
+        reason = f"{short_name(component.name)} {fault.reason}"
+        recovery = unit.escalation.choose(fault, self._now)
+        if recovery not in (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART):
+            yield from self._fail(reason, node_failed=recovery in _NODE_RECOVERIES)
+            return
+        unit.start_delay = unit.escalation.next_start_delay(self._now)
+        if recovery is Recovery.COMPONENT_RESTART:
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting it")
+            yield from self.stop_from(component)
+        else:
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting the whole service")
+            yield from self.stop_all()
+
+    def drop_external(self, component: Component) -> None:
+        """Forget an externally started component that is no longer registered, and report that."""
+        self._unit.csis.forget(component.name)
+        self._unit.running.discard(component.name)
+        self._env.faults.pop(component.name, None)
+        self._reporter.send_registration(component, registered=False)
+
+    def _fail(self, reason: str, *, node_failed: bool = False) -> Steps:
+        """Stop the whole unit, then report its failure so that another unit takes over."""
+        unit = self._unit
+        unit.stopping_for = reason
+        try:
+            yield from self.stop_all()
+        finally:
+            unit.stopping_for = ""
+        unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
+        if not unit.auto_repair:
+            unit.retry_delay = unit.escalation.next_retry_delay(self._now)
+            reason = f"{reason}; retrying after {unit.retry_delay:g} s"
+        if not unit.assignments:
+            self._reporter.send_presence(Presence.INSTANTIATION_FAILED, reason)
+        unit.failure = reason
+        self._reporter.send_failure(node_failed=node_failed)
+
+    # Stopping.
+
+    def stop_all(self) -> Steps:
+        """Wait for the local units that depend on this unit to stop, then stop this unit's components."""
+        yield from self._await_dependents()
+        yield from self._stop_in_reverse(self._unit.components)
+
+    def stop_from(self, first: Component) -> Steps:
+        """Stop the component `first`. If the unit is `in_order`, also stop all components after it."""
+        if first.kind is Kind.MOUNT:
+            yield from self._await_dependents()
+        components = self._unit.components
+        rest = components[components.index(first) :]
+        yield from self._stop_in_reverse(rest if self._unit.config.in_order else (first,))
+
+    def stop(self, component: Component) -> Steps:
+        """Stop a component, retrying indefinitely: no other unit may take over until it has stopped."""
+        unit, env = self._unit, self._env
+        if env.host.mode is Mode.STOP and not env.fault_of(component):
+            yield from self._stop_proxied_by(component)
+        unit.enter(Activity.STOPPING, component)
+        self._reporter.start_slow_step_timer()
+        env.host.programs.keep(component.name, "")
+        driver = unit.drivers[component.kind]
+        stop = driver.stop_outdated if component.name in unit.outdated else driver.stop
+        is_registered = component.name in env.host.registry.registered
+        if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
+            yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
+        while problem := (yield from stop(component)):
+            if not unit.has_failed_stop:
+                text = f"{short_name(component.name)} cannot be stopped: {problem}"
+                self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
+                unit.has_failed_stop = True
+            # A shell can keep a file system busy, and a proxied component may run on another machine.
+            if component.kind not in (Kind.MOUNT, Kind.EXTERNAL):
+                unit.neighbours.unstoppable.add(component.name)
+            yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
+        unit.has_failed_stop = False
+        unit.neighbours.unstoppable.discard(component.name)
+        unit.running.discard(component.name)
+        unit.csis.forget(component.name)
+        unit.enter(Activity.IDLE)
+        unit.outdated.discard(component.name)
+        unit.checks.stop(component)
+        env.faults.pop(component.name, None)
+
+    def _await_dependents(self) -> Steps:
+        self.withdraw()
+        while self._unit.has_busy_dependents:
+            yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+
+    def _stop_in_reverse(self, components: Sequence[Component]) -> Steps:
+        unit = self._unit
+        for component in reversed(components):
+            if component.name in unit.running and unit.controls(component):
+                self._postpone_in_maintenance()
+                if unit.replica in components and (demotion := self.demotion_before(component)) is not None:
+                    yield from demotion
+                    self._postpone_in_maintenance()
+                if component.name in unit.running:
+                    yield from self.stop(component)
+
+    def _postpone_in_maintenance(self) -> None:
+        if self._unit.is_in_maintenance and self._unit.mode is Mode.HOLD:
+            raise StopPostponed
+
+    def _stop_proxied_by(self, proxy: Component) -> Steps:
+        """Stop the components that a proxy manages, before the proxy itself is stopped.
+
+        Components in other units are stopped by those units, so this waits for them, up to a timeout.
+        """
+        names = self._env.host.registry.proxied_by(proxy.name)
+        yield from self._stop_in_reverse([one for one in self._unit.components if one.name in names])
+        deadline = self._now + proxy.times.end
+        while names and self._unit.is_any_proxied_running(names) and self._now < deadline:
+            yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)

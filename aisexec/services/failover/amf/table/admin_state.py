@@ -1,0 +1,150 @@
+"""The administrative state file, in which every node saves locks and maintenance across cluster restarts.
+
+The file refers to entities by name, so it stays valid when amf.conf changes. A file and the table are merged
+setting by setting. A file without the member `stamps`, as release 1.3.4 wrote it, counts as one command
+that set everything.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Set
+from typing import Any, Final, NamedTuple
+
+from aisexec.services.failover.amf.names import EntityRef, find_entity, names_of_entities
+from aisexec.services.failover.amf.table import updates
+from aisexec.services.failover.amf.table.stamps import Setting, Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Admin, Entity
+
+ADMIN_STATE_FILE: Final = "amf_orders"
+
+ADMIN_STATE_BYTES_MAX: Final = 64 * 1024
+"""The size limit of the file, which is enough for several hundred locked entities."""
+
+TIME_MAX: Final = 2**63 - 2**32
+"""The latest time that a file may have. Later commands must still fit into a snapshot's 64 bits."""
+
+
+class _State(NamedTuple):
+    """The administrative state of a table or a file."""
+
+    time: int
+    stamps: Stamps
+    values: Mapping[Setting, Admin]
+    """The settings that are not at their default. Maintenance that is on has the value LOCKED."""
+    unleased: Set[int]
+
+    @property
+    def maintenance(self) -> set[int]:
+        return {one.number for one in self.values if one.is_maintenance}
+
+    @property
+    def admin(self) -> dict[tuple[Entity, int], Admin]:
+        return {(one.entity, one.number): to for one, to in self.values.items() if not one.is_maintenance}
+
+
+_EMPTY: Final = _State(0, Stamps(), {}, frozenset())
+
+
+def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
+    """Return the file's contents. They keep the settings of the `stored` file that the table has yet to get.
+    """
+    state = (_merge(table, stored) if table.all_have_ledger else None) or _state_of(table)
+    names = names_of_entities(table.cluster)
+    saved: dict[str, object] = {
+        "time": state.time,
+        "states": [[names.get(EntityRef(*key), ""), value.name] for key, value in state.admin.items()],
+        "maintenance": [names.get(_node(nodeid), "") for nodeid in sorted(state.maintenance)],
+    }
+    if state.unleased:
+        saved["unleased"] = [names.get(_node(nodeid), "") for nodeid in sorted(state.unleased)]
+    recent = [
+        [names.get(EntityRef(one.entity, one.number), ""), one.is_maintenance, time]
+        for one, time in sorted(state.stamps.recent.items())
+    ]
+    content = json.dumps({**saved, "stamps": {"floor": state.stamps.floor, "recent": recent}}).encode()
+    return content if len(content) <= ADMIN_STATE_BYTES_MAX else json.dumps(saved).encode()
+
+
+def has_news(table: Table, content: bytes) -> bool:
+    """Return True if a state file has a change that the table lacks."""
+    return _merge(table, content) is not None
+
+
+def restore_admin_state(table: Table, content: bytes) -> bool:
+    """Merge a state file into the table, skipping entities that no longer exist. Return True if it had news.
+    """
+    merged = _merge(table, content)
+    if merged is None:
+        return False
+    table.admin_time, table.admin_stamps, table.admin = merged.time, merged.stamps, merged.admin
+    updates.set_maintenance(table, merged.maintenance, restored=True)
+    for nodeid in table.nodes.keys() & merged.unleased:
+        table.nodes[nodeid].unleased = True
+    return True
+
+
+def is_in_maintenance_by_file(table: Table, content: bytes, nodeid: int) -> bool:
+    """Return True if a node is in maintenance once the state file is merged into the table."""
+    return not (_merge(table, content) or table).maintenance.isdisjoint((0, nodeid))
+
+
+def _node(nodeid: int) -> EntityRef:
+    return EntityRef(Entity.NODE if nodeid else Entity.CLUSTER, nodeid)
+
+
+def _state_of(table: Table) -> _State:
+    values = {Setting(False, *key): value for key, value in table.admin.items()}
+    values |= {Setting(True, *_node(nodeid)): Admin.LOCKED for nodeid in table.maintenance}
+    return _State(table.admin_time, table.admin_stamps, values, table.unleased)
+
+
+def _merge(table: Table, content: bytes) -> _State | None:
+    """Return the table's state with the file's later changes, or None if the file has none."""
+    own, saved = _state_of(table), _read(table, content)
+    if not table.all_have_ledger:
+        return saved._replace(stamps=Stamps(saved.time)) if saved.time > own.time else None
+    if saved.time <= own.time and not saved.stamps.has_later_than(own.stamps):
+        return None
+    values = {}
+    for one in sorted({*own.values, *saved.values}):
+        later = saved if saved.stamps.of(one) > own.stamps.of(one) else own
+        if one in later.values:
+            values[one] = later.values[one]
+    # The time has to advance, because that voids the `LeaseConfirmed` messages in flight.
+    time = max(saved.time, own.time + 1)
+    return _State(time, own.stamps.join(saved.stamps), values, own.unleased | saved.unleased)
+
+
+def _read(table: Table, content: bytes) -> _State:
+    """Parse a state file. One that is missing or malformed counts as empty."""
+    try:
+        return _parse(table, json.loads(content)) if 0 < len(content) <= ADMIN_STATE_BYTES_MAX else _EMPTY
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return _EMPTY
+
+
+def _parse(table: Table, saved: Any) -> _State:
+    entities = {name: one for one, name in names_of_entities(table.cluster).items()}
+
+    def find(name: object) -> EntityRef | None:
+        if not isinstance(name, str):
+            raise TypeError(name)
+        return entities.get(name) or find_entity(table.cluster, name)
+
+    time = _time(saved["time"], TIME_MAX)
+    states = [(find(name), Admin[state]) for name, state in saved["states"]]
+    values = {Setting(False, *one): state for one, state in states if one}
+    values |= {Setting(True, *one): Admin.LOCKED for one in map(find, saved["maintenance"]) if one}
+    stamps = saved.get("stamps", {"floor": time, "recent": []})
+    changes = [(find(name), bool(kind), _time(at, time)) for name, kind, at in stamps["recent"]]
+    recent = {Setting(kind, *one): at for one, kind, at in changes if one}
+    unleased = {one.number for one in map(find, saved.get("unleased", [])) if one}
+    return _State(time, Stamps(_time(stamps["floor"], time)).join(Stamps(0, recent)), values, unleased)
+
+
+def _time(value: object, latest: int) -> int:
+    if not isinstance(value, int) or not 0 <= value <= latest:
+        raise ValueError(value)
+    return value

@@ -1,0 +1,96 @@
+"""The life cycle of an assignment: issued, confirmed, removed."""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    NONE,
+    STANDBY,
+    Assignment,
+    HistoryEvent,
+    PreviousActive,
+)
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity, HaState, Presence
+
+
+def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
+    """Assign a role to a unit, under a new serial number."""
+    table.last_serial += 1
+    assignment = table.assignments[instance].get(unit)
+    if assignment is None:
+        assignment = Assignment(role, table.last_serial)
+        table.assignments[instance][unit] = table.unit_assignments[unit][instance] = assignment
+    assignment.role, assignment.serial, assignment.done = role, table.last_serial, False
+    assignment.unconfirmed = table.hosts(table.cluster.units[unit])
+    assignment.may_be_active |= role is ACTIVE
+    table.dirty_units.add(unit)
+    complete_if_confirmed(table, unit, instance, assignment, assignment.since)  # the unit may have no host
+
+
+def confirm(table: Table, unit: int, instance: int, serial: int, nodeid: int, time: int) -> None:
+    """Record that a node has carried out its part of an assignment. An outdated serial is ignored."""
+    assignment = table.assignments[instance].get(unit)
+    if assignment is not None and assignment.serial == serial:
+        assignment.unconfirmed.discard(nodeid)
+        complete_if_confirmed(table, unit, instance, assignment, time)
+
+
+def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: Assignment, time: int) -> None:
+    """Mark an assignment as done if no node's confirmation is outstanding."""
+    config, role = table.cluster.units[unit], assignment.role
+    if assignment.unconfirmed or assignment.done or (role is ACTIVE and not table.hosts(config)):
+        return
+    assignment.done, assignment.since, table.units[unit].step = True, time, None
+    if role is not ACTIVE:
+        _mark_inactive(table, instance, assignment)
+    if not config.is_sa_aware:
+        # A unit that is not SA-aware runs only while it is active or, if it has a replica, has any role.
+        runs = role is ACTIVE or (config.replica is not None and role is not NONE)
+        table.units[unit].presence = Presence.INSTANTIATED if runs else Presence.UNINSTANTIATED
+    if role is NONE:
+        _remove(table, unit, instance)
+    elif role is ACTIVE:
+        table.previous_active.pop(instance, None)
+        handover = table.handovers.pop(instance, "")
+        text = f"active (was {handover})" if handover else "active"
+        table.record(HistoryEvent(time, Entity.INSTANCE, instance, unit, text, ACTIVE))
+    elif role is STANDBY:
+        table.record(HistoryEvent(time, Entity.INSTANCE, instance, unit, "standby", STANDBY))
+    table.mark_group(table.cluster.instances[instance].group)
+
+
+def require_confirmations_again(table: Table) -> None:
+    """Require all hosts to confirm unfinished assignments again. Snapshots omit partial confirmations."""
+    for unit, instances in enumerate(table.unit_assignments):
+        for assignment in instances.values():
+            assignment.unconfirmed = set() if assignment.done else table.hosts(table.cluster.units[unit])
+
+
+def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None) -> None:
+    """Remove a stopped unit's assignments. If `up_to` is given, keep those with higher serials."""
+    for instance, assignment in list(table.unit_assignments[unit.number].items()):
+        if up_to is not None and assignment.serial > up_to:
+            continue
+        if assignment.role is ACTIVE or assignment.may_be_active:
+            table.handovers[instance] = f"{unit.label}: {reason}"
+            table.previous_active[instance] = PreviousActive(unit.number, quiesced=False)
+            text = f"no longer active: {reason}"
+            table.record(HistoryEvent(time, Entity.INSTANCE, instance, unit.number, text))
+        _remove(table, unit.number, instance)
+        table.plan[instance].pop(unit.number, None)
+
+
+def _remove(table: Table, unit: int, instance: int) -> None:
+    _mark_inactive(table, instance, table.assignments[instance].pop(unit))
+    del table.unit_assignments[unit][instance]
+    table.dirty_units.add(unit)
+
+
+def _mark_inactive(table: Table, instance: int, assignment: Assignment) -> None:
+    """Clear `may_be_active`, and wake any conflicting unit that waits for this one to stop."""
+    if assignment.may_be_active:
+        assignment.may_be_active = False
+        others = table.assignments[instance].items()
+        table.dirty_units.update(unit for unit, one in others if one.may_be_active)

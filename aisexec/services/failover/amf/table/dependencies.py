@@ -1,0 +1,45 @@
+"""Dependencies between groups: colocation (`with` in amf.conf) and start order (`after`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from aisexec.config.types.cluster import Cluster, Group
+from aisexec.services.failover.amf.table.records import ACTIVE, Assignment, Plan
+
+Assignments = Sequence[Mapping[int, Assignment]]
+
+
+def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
+    """Map each group to the groups that it is tied to by `with` or `after`, in either direction."""
+    found: dict[int, dict[int, None]] = {}
+    for group in cluster.groups:
+        for other in (*group.beside, *group.needs):
+            found.setdefault(group.number, {})[other] = None
+            found.setdefault(other, {})[group.number] = None
+    return {number: tuple(others) for number, others in found.items()}
+
+
+def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan) -> Iterator[str]:
+    """Yield the services that a group must run `with` but that are not planned to be active on this node."""
+    for number in group.beside:
+        other = cluster.groups[number]
+        planned = ((unit, role) for one in other.instances for unit, role in plan[one].items())
+        if nodeid not in {cluster.units[unit].nodeid for unit, role in planned if role is ACTIVE}:
+            yield other.label
+
+
+def stays_active(group: Group, plan: Plan, assignments: Assignments) -> bool:
+    """Return True if a unit of the group is confirmed active and is planned to remain so."""
+    return any(
+        role is ACTIVE and (has := assignments[one].get(unit)) is not None and has.role is role and has.done
+        for one in group.instances
+        for unit, role in plan[one].items()
+    )
+
+
+def waits_for_dependents(cluster: Cluster, group: Group, plan: Plan, assignments: Assignments) -> bool:
+    """Return True if the group is due to stop but must wait for a group that runs `after` it."""
+    instances = (one for other in cluster.groups if group.number in other.needs for one in other.instances)
+    in_use = any(has.may_be_active for one in instances for has in assignments[one].values())
+    return in_use and not stays_active(group, plan, assignments)

@@ -1,0 +1,151 @@
+"""The rules by which the fitness of nodes moves services.
+
+Fitness is relative. A service leaves a node only for a fitter one, so a fault that all nodes share moves
+nothing. Nodes notice such a fault at different moments, so every change makes the other nodes of the group
+check again, and a service moves only between nodes that have answered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import takewhile
+from typing import NamedTuple
+
+from aisexec.config.types.cluster import Group, Redundancy, Unit
+from aisexec.services.failover.amf.messages import FIT, Fitness, FitnessReport, Shortfall
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, HistoryEvent, Plan
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity
+
+
+class Choice(NamedTuple):
+    """The inputs of placement for one group."""
+
+    units: Sequence[int]
+    before: Plan
+    scores: Mapping[int, int] | None
+
+
+def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -> None:
+    """Record a node's report. Raise LookupError if the unit does not exist."""
+    unit = table.cluster.units[report.unit]
+    if unit.nodeid != sender or not table.all_have_ledger:
+        return
+    before, fitness = table.fitness.get(unit.number, FIT), report.fitness
+    table.fitness[unit.number] = fitness
+    table.rechecking.discard(unit.number)
+    if fitness.rank != before.rank:
+        others = (table.cluster.units[one] for one in table.cluster.groups[unit.group].units)
+        table.rechecking.update(one.number for one in others if one is not unit)
+        text = fitness.reason or "the node is fit again"
+        table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, text))
+    table.mark_group(unit.group)
+
+
+def forget_fitness(table: Table) -> None:
+    """Drop all reports. Snapshots do not carry them, so the nodes repeat them after a merge."""
+    table.fitness.clear()
+    table.rechecking.clear()
+
+
+def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
+    """Narrow the inputs of placement so that only the fittest units become or stay active."""
+    units, before, scores = choice
+    avoided = avoided_units(table, group, choice)
+    if not avoided:
+        return choice
+    if scores is None:
+        return Choice([unit for unit in units if unit not in avoided], before, None)
+    # A replica on an unfit node keeps replicating, so that it can take over later.
+    demoted = {
+        instance: {unit: STANDBY if unit in avoided else role for unit, role in roles.items()}
+        for instance, roles in before.items()
+    }
+    return Choice(units, demoted, {unit: score for unit, score in scores.items() if unit not in avoided})
+
+
+def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
+    """Return the units of a choice that should not be active, because others are fitter."""
+    if not table.fitness and not any(one.node_checks for one in table.cluster.groups):
+        return set()
+    units, offered = table.cluster.units, set(choice.units)
+    planned = [pair for instance in group.instances for pair in table.plan[instance].items()]
+    active, standby = ({unit for unit, has in planned if has is role} & offered for role in (ACTIVE, STANDBY))
+    frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
+    promotable = offered if choice.scores is None else offered & choice.scores.keys()
+    able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
+    able.sort(key=lambda unit: (unit not in active, unit not in standby))
+    states = {unit: assess(table, units[unit]) for unit in able}
+    # A failover to a fit standby does not wait for other nodes.
+    ahead = takewhile(lambda unit: not (unit in standby and states[unit].is_fit), able)
+    if not active and any(states[unit].is_untested for unit in ahead):
+        return offered - frozen  # a first result could still change the choice
+    tested = [unit for unit in able if unit in active or not states[unit].is_untested]
+    tested.sort(key=lambda unit: states[unit].rank)
+    needed = tested[: _wanted(group)]
+    kept = {*needed, *(unit for unit in tested if states[unit].rank == states[tested[0]].rank)}
+    leaving = {unit for unit in active - kept - frozen if states[unit].is_current}
+    if leaving and all(states[unit].is_current for unit in needed):
+        return offered - (active - leaving) - {unit for unit in kept if states[unit].is_current}
+    return set(able) - active - kept
+
+
+def _wanted(group: Group) -> int:
+    """Return how many units of a group have to be active even if they are unfit."""
+    has_shared_units = len(group.instances) == 1 or group.redundancy is Redundancy.TWO_N
+    return max(1, group.active) if has_shared_units else len(group.instances)
+
+
+class Assessment(NamedTuple):
+    """The fitness of a unit's node for its service and for the services that run `with` it."""
+
+    rank: tuple[tuple[int, int], tuple[int, int]]
+    """The rank for the service itself, and then that for its followers. Lower is better."""
+    is_untested: bool
+    """True until the node has reported the first results of its checks."""
+    is_current: bool
+    """False while the node is untested or is checking again."""
+
+    @property
+    def is_fit(self) -> bool:
+        return self.rank == (FIT.rank, FIT.rank) and not self.is_untested
+
+
+def assess(table: Table, unit: Unit) -> Assessment:
+    """Return the assessment of a unit."""
+    family, others = [unit], [FIT]
+    for group in _followers(table, unit):
+        own = table.ties.units.get((group.number, unit.nodeid))
+        family += [own] if own else []
+        # A node that a follower cannot use at all is no better for it than its worst node.
+        reports = (table.fitness.get(one, FIT) for one in ((own.number,) if own else group.units))
+        others.append(max(reports, key=lambda one: one.rank))
+    combined = Fitness(max(one.shortfall for one in others), sum(one.weight for one in others))
+    is_untested = any(is_unreported(table, one) for one in family)
+    is_current = not is_untested and table.rechecking.isdisjoint(one.number for one in family)
+    return Assessment((table.fitness.get(unit.number, FIT).rank, combined.rank), is_untested, is_current)
+
+
+def is_unreported(table: Table, unit: Unit) -> bool:
+    """Return True if the unit's service has node checks whose first results are still to come."""
+    has_checks = bool(table.cluster.groups[unit.group].node_checks)
+    return has_checks and table.all_have_ledger and unit.number not in table.fitness
+
+
+def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
+    """Yield the reasons why a unit's node is unfit, except those that `Table.obstacles` yields."""
+    beside = (table.ties.units.get((group.number, unit.nodeid)) for group in _followers(table, unit))
+    for one in (unit, *filter(None, beside)):
+        fitness = table.fitness.get(one.number, FIT)
+        of = "" if one is unit else f" (for {table.cluster.groups[one.group].label})"
+        if fitness.shortfall is not Shortfall.NONE and not fitness.is_barred:
+            yield fitness.reason + of
+        elif is_unreported(table, one) and one.nodeid in table.present:
+            yield f"its node checks have no result yet{of}"
+
+
+def _followers(table: Table, unit: Unit) -> Iterator[Group]:
+    """Yield the groups that take the unit's service along when they move, unless they are meant to be off."""
+    for group in (table.cluster.groups[number] for number in table.ties.followers[unit.group]):
+        if group.enabled and any((Entity.INSTANCE, one) not in table.admin for one in group.instances):
+            yield group

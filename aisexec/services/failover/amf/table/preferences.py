@@ -1,0 +1,262 @@
+"""Which of a group's usable units is best: followers (`with`), separation (`apart`) and failback.
+
+placement.py keeps every instance where it is for as long as it can. This module ranks the units for it, and
+holds the only three reasons for which a healthy service moves by itself. Most urgent first:
+
+1. On another node all its followers can run that can run here, and at least one more.
+2. On another node it meets fewer services that it should give way to.
+3. A node that is earlier in `nodes` has been usable for the failback delay.
+
+A move never undoes a more urgent reason, and never leads to a unit that has failed, so nothing bounces.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import Enum
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.fitness import Choice, by_fitness
+from aisexec.services.failover.amf.table.placement import place
+from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Admin, Entity
+
+NANOSECONDS: Final = 1_000_000_000
+
+
+class Reason(Enum):
+    """Why a healthy service moves."""
+
+    FOLLOWER = 1
+    SEPARATION = 2
+    FAILBACK = 3
+
+
+class Move(NamedTuple):
+    """A move from one unit to another that would improve a group's placement."""
+
+    reason: Reason
+    source: int
+    target: int
+    others: frozenset[int] = frozenset()
+    """The groups for whose sake the service moves."""
+
+
+class Merit(NamedTuple):
+    """What speaks for and against running a group on one node. The members hold group numbers."""
+
+    followers: frozenset[int]
+    """The followers that could run there."""
+    obstructs: frozenset[int]
+    """The services there that the group should give way to, or that have no other node."""
+    displaces: frozenset[int]
+    """The services there that would have to give way to the group."""
+
+
+class Decision(NamedTuple):
+    """The outcome of planning a group."""
+
+    plan: Plan
+    move: Move | None = None
+    """The move that `plan` begins, if any."""
+    failback_targets: frozenset[int] = frozenset()
+    """The units that the group fails back to once their delay has passed."""
+
+
+def has_preferences(table: Table, group: Group) -> bool:
+    """Return True if anything but its units' order and usability decides where a group runs."""
+    followers = table.ties.followers[group.number]
+    return table.all_have_ledger and (bool(followers) or _has_soft_rules(table, group))
+
+
+def _has_soft_rules(table: Table, group: Group) -> bool:
+    kept_apart = (one.avoided or table.ties.yielding[one.number] for one in _family(table, group))
+    return group.failback is not None or any(kept_apart)
+
+
+def _family(table: Table, group: Group) -> list[Group]:
+    return [group, *(table.cluster.groups[number] for number in table.ties.followers[group.number])]
+
+
+def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
+    """Plan a group without changing the table. `units` are its usable units; `before` is its last plan."""
+    instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
+    units, before, scores = by_fitness(table, group, Choice(units, before, table.scores(group)))
+    if not has_preferences(table, group):
+        return Decision(place(group, instances, units, before, scores))
+    roles = {unit: role for planned in before.values() for unit, role in planned.items()}
+    merits = {unit: merit(table, table.cluster.units[unit]) for unit in units}
+
+    def rank(unit: int) -> tuple[int, ...]:
+        followers, obstructs, displaces = merits[unit]
+        is_spare = group.failback is None and roles.get(unit) is not STANDBY
+        return -len(followers), len(obstructs), len(displaces), table.units[unit].has_failed, is_spare
+
+    ranked = sorted(units, key=rank)
+    sources = [unit for unit in reversed(units) if roles.get(unit) is ACTIVE] if instances else []
+    targets = [unit for unit in ranked if roles.get(unit) is not ACTIVE and _may_receive(table, unit)]
+    if scores is not None:
+        targets = [unit for unit in targets if unit in scores]
+    moves = [move for one in sources for other in targets if (move := _compare(table, one, other, merits))]
+    due = (move for move in moves if _is_due(table, group, move))
+    move = min(due, key=lambda one: _urgency(one, group), default=None)
+    if move is not None:
+        swapped = {move.source: move.target, move.target: move.source}
+        before = {one: {swapped.get(u, u): role for u, role in has.items()} for one, has in before.items()}
+    if scores is None:  # a standby without a replica runs nothing, so the ranking may replace it
+        before = {one: {u: role for u, role in has.items() if role is ACTIVE} for one, has in before.items()}
+    waiting = frozenset(one.target for one in moves if one.reason is Reason.FAILBACK)
+    return Decision(place(group, instances, ranked, before, scores), move, waiting)
+
+
+def wanted_instances(table: Table, group: Group) -> list[int]:
+    """Return the instances of a group that are neither disabled nor locked."""
+    unlocked = (one for one in group.instances if table.admin_state(Entity.INSTANCE, one) is Admin.UNLOCKED)
+    return list(unlocked) if group.enabled else []
+
+
+def _may_receive(table: Table, unit: int) -> bool:
+    return _is_reachable(table, unit) and not table.units[unit].has_failed
+
+
+def _is_reachable(table: Table, unit: int) -> bool:
+    nodeid = table.cluster.units[unit].nodeid
+    return nodeid in table.present and not table.is_in_maintenance(nodeid)
+
+
+def _compare(table: Table, source: int, target: int, merits: dict[int, Merit]) -> Move | None:
+    """Return the move from `source` to `target` if there is a reason for it."""
+    here, there = merits[source], merits[target]
+    if there.followers > here.followers:
+        return Move(Reason.FOLLOWER, source, target, there.followers - here.followers)
+    if there.followers != here.followers or table.units[source].is_chosen:
+        return None
+    if len(there.obstructs) < len(here.obstructs):
+        return Move(Reason.SEPARATION, source, target, here.obstructs - there.obstructs)
+    group = table.cluster.groups[table.cluster.units[source].group]
+    is_preferred = group.failback is not None and group.units.index(target) < group.units.index(source)
+    is_harmless = len(there.obstructs) == len(here.obstructs)
+    return Move(Reason.FAILBACK, source, target) if is_preferred and is_harmless else None
+
+
+def _is_due(table: Table, group: Group, move: Move) -> bool:
+    """Return True if a move may begin now. It never interrupts a start or a stop."""
+    has_delay = move.reason is Reason.FAILBACK and group.failback
+    if has_delay and table.units[move.target].failback is not Failback.DUE:
+        return False
+    current = (one for number in group.instances for one in table.assignments[number].values())
+    return _is_reachable(table, move.source) and all(one.done for one in current)
+
+
+def _urgency(move: Move, group: Group) -> tuple[int, int]:
+    return move.reason.value, group.units.index(move.target) if move.reason is Reason.FAILBACK else 0
+
+
+def merit(table: Table, unit: Unit) -> Merit:
+    """Return what speaks for and against making a unit active."""
+    group, groups = table.cluster.groups[unit.group], table.cluster.groups
+    obstructs: set[int] = set()
+    displaces: set[int] = set()
+    for member in _family(table, group):
+        obstructs.update(one for one in member.avoided if table.occupies(groups[one], unit.nodeid))
+        for other in table.ties.yielding[member.number]:
+            if _usable_nodes(table, groups[other]) == [unit.nodeid]:
+                obstructs.add(other)
+            elif table.occupies(groups[other], unit.nodeid):
+                displaces.add(other)
+    able = frozenset(one.number for one, problem in follower_problems(table, unit) if not problem)
+    return Merit(able, frozenset(obstructs), frozenset(displaces))
+
+
+def _usable_nodes(table: Table, group: Group) -> list[int]:
+    units = (table.cluster.units[number] for number in group.units if wanted_instances(table, group))
+    return [one.nodeid for one in units if not _own_problem(table, one, counts_failures=True)]
+
+
+def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> Iterator[tuple[Group, str]]:
+    """Yield each follower that should run, with the reason why it could not run beside `unit`, or "".
+
+    An earlier failure counts as a reason, except on the node where the follower is being tried again anyway,
+    and except with `is_retry`.
+    """
+    group, ties, nodeid = table.cluster.groups[unit.group], table.ties, unit.nodeid
+    counts_failures = not (is_retry or table.occupies(group, nodeid))
+    is_there = {group.number: True}
+
+    def problem_of(other: Group) -> str:
+        own = ties.units.get((other.number, nodeid))
+        if own is None:
+            return "the node is not among its nodes"
+        return _own_problem(table, own, counts_failures=counts_failures) or next(table.separations(own), "")
+
+    def could_be_there(number: int) -> bool:
+        if number in is_there:
+            return is_there[number]
+        # Of two services that share a follower, the earlier one chooses the node and the later one joins it.
+        other = table.cluster.groups[number]
+        if ties.order[number] < ties.order[group.number] or not ties.followers[number]:
+            return table.occupies(other, nodeid)
+        return bool(wanted_instances(table, other)) and not problem_of(other)
+
+    for follower in _family(table, group)[1:]:
+        missing = (table.cluster.groups[one].label for one in follower.beside if not could_be_there(one))
+        problem = problem_of(follower) or next((f"{one} cannot run there" for one in missing), "")
+        is_wanted = bool(wanted_instances(table, follower))
+        is_there[follower.number] = is_wanted and not problem
+        if is_wanted:
+            yield follower, problem
+
+
+def _own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
+    has_failed = counts_failures and table.units[unit.number].has_failed
+    return next(table.own_obstacles(unit), "it has failed there before" if has_failed else "")
+
+
+# Changes to the table.
+
+
+def apply_decision(table: Table, group: Group, decision: Decision) -> None:
+    """Start and cancel failback delays, and forget an operator's choice once the service has left it."""
+    active = {unit for roles in decision.plan.values() for unit, role in roles.items() if role is ACTIVE}
+    for number in group.units:
+        state = table.units[number]
+        state.is_chosen &= number in active
+        if not group.failback or number not in decision.failback_targets - active:
+            state.failback = Failback.NONE
+        elif state.failback is Failback.NONE:
+            state.failback = Failback.WAITING
+
+
+def note_failure(table: Table, unit: Unit, time: int) -> None:
+    """Remember that a unit has failed. Call this while the unit still has its assignments.
+
+    If the service had been working for a long time, it is not broken everywhere. Its earlier failures on
+    other nodes are then forgotten, so that each node gets one more try.
+    """
+    group = table.cluster.groups[unit.group]
+    long_ago = time - group.repairs.period * NANOSECONDS
+    assignments = table.unit_assignments[unit.number].values()
+    if any(one.role is ACTIVE and one.done and one.since <= long_ago for one in assignments):
+        for number in group.units:
+            table.units[number].has_failed = False
+    # Only these rules clear the mark or depend on it, so other groups do without.
+    table.units[unit.number].has_failed = table.all_have_ledger and (
+        bool(group.beside) or has_preferences(table, group)
+    )
+
+
+def note_operator_move(table: Table, unit: Unit) -> None:
+    """Let an operator's move overrule failback, preferred separation and earlier failures on that node."""
+    group = table.cluster.groups[unit.group]
+    table.units[unit.number].is_chosen = table.all_have_ledger and _has_soft_rules(table, group)
+    for member in _family(table, group):
+        if (own := table.ties.units.get((member.number, unit.nodeid))) is not None:
+            table.units[own.number].has_failed = False
+
+
+def forget_preferences(table: Table) -> None:
+    """Drop the state that is kept only while every member has a ledger."""
+    for state in table.units:
+        state.has_failed, state.is_chosen, state.failback = False, False, Failback.NONE

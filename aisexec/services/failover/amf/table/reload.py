@@ -1,0 +1,127 @@
+"""Migration of the table to a reloaded amf.conf. Entities that are in both files keep their state.
+
+All nodes load the new file at the same position in the message order, so they compute the same table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from aisexec.config.types.cluster import Cluster, Group, Instance
+from aisexec.services.failover.amf.table.records import NodeState
+from aisexec.services.failover.amf.table.renaming import match_units, with_component_names
+from aisexec.services.failover.amf.table.stamps import Stamps
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity
+
+
+def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
+    """Return the table for a new configuration, matching units by node id and other entities by name.
+
+    New instances are held back until removed ones have stopped. If a member has no ledger, that happens only
+    if every member's `Hello` has arrived or this node is alone.
+    """
+    new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
+    new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
+    new.is_splitting = old.is_splitting
+    new.phase, new.last_serial, new.admin_time = old.phase, old.last_serial, old.admin_time
+    new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers
+    new.nodes = {node.nodeid: old.nodes.get(node.nodeid) or NodeState() for node in cluster.nodes}
+    if cluster.any_node:
+        new.nodes |= {nodeid: node for nodeid, node in old.nodes.items() if node.ready}
+    units = match_units(old.cluster.units, cluster.units, by_nodeid=old.all_have_ledger)
+    instances = _renumbering(old.cluster.instances, cluster.instances)
+    groups = _renumbering(old.cluster.groups, cluster.groups)
+    _copy_states(old, new, units, instances, groups)
+    for event in old.history:
+        numbers = instances if event.entity is Entity.INSTANCE else units
+        if event.unit in units and event.number in numbers:
+            new.history.append(replace(event, unit=units[event.unit], number=numbers[event.number]))
+    for before, after in instances.items():
+        new.plan[after] = {units[unit]: role for unit, role in old.plan[before].items() if unit in units}
+        for unit, assignment in old.assignments[before].items():
+            if unit in units:
+                new.assignments[after][units[unit]] = new.unit_assignments[units[unit]][after] = assignment
+            elif assignment.may_be_active:
+                new.orphans.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
+        if before in old.orphans:
+            new.orphans.setdefault(after, set()).update(old.orphans[before])
+    if has_all_hellos or len(old.present) == 1 or old.all_have_ledger:
+        _hold_back_new_instances(old, new, instances)
+    return new
+
+
+def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
+    """Keep new instances from starting while they may already be running.
+
+    A new instance may be a removed one under a new name, or may be running on a lost peer. An earlier
+    reload may have removed it, so the table remembers the hosts until they have stopped or are released.
+    """
+    if old.retained is not None:
+        new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
+    nodes: set[int] = set()
+    for number in set(range(len(old.assignments))) - instances.keys():
+        hosts = (
+            old.cluster.units[unit].nodeid
+            for unit, assignment in old.assignments[number].items()
+            if assignment.may_be_active
+        )
+        nodes.update(filter(None, hosts), old.orphans.get(number, ()))
+    if old.all_have_ledger:
+        nodes |= old.leftovers | (old.unreleased - old.present) | _hosts_of_removed_steps(old, new)
+        new.leftovers = nodes
+    for number in set(range(len(new.assignments))) - set(instances.values()) if nodes else ():
+        new.orphans[number] = set(nodes)
+
+
+def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
+    """Return the nodes that may run a step which its unit has lost, and which a new instance may have."""
+    nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
+    for was in old.cluster.units:
+        if was.nodeid and any(one.may_be_active for one in old.unit_assignments[was.number].values()):
+            kept = []
+            if was.number in units:
+                now = with_component_names(new.cluster.units[units[was.number]], was.components)
+                kept = [one.setup for one in now.components]
+            if any(one.setup not in kept for one in was.components):
+                nodes.add(was.nodeid)
+    return nodes
+
+
+def _copy_states(
+    old: Table,
+    new: Table,
+    units: Mapping[int, int],
+    instances: Mapping[int, int],
+    groups: Mapping[int, int],
+) -> None:
+    for before, after in units.items():
+        state = old.units[before]
+        was, now = old.cluster.units[before], new.cluster.units[after]
+        if was.components != with_component_names(now, was.components).components:
+            state.fault, state.has_failed = "", False  # the change may have fixed the cause
+        new.units[after] = state
+        if before in old.fitness:
+            new.fitness[after] = old.fitness[before]
+        if before in old.rechecking:
+            new.rechecking.add(after)
+    numbers = {Entity.UNIT: units, Entity.INSTANCE: instances, Entity.GROUP: groups}
+    for (entity, number), admin in old.admin.items():
+        known = numbers.get(entity)
+        if known is None or number in known:
+            new.admin[entity, number if known is None else known[number]] = admin
+    recent = {}
+    for setting, time in old.admin_stamps.recent.items():
+        known = numbers.get(setting.entity)
+        if known is None or setting.number in known:
+            recent[setting if known is None else setting._replace(number=known[setting.number])] = time
+    new.admin_stamps = Stamps(old.admin_stamps.floor, recent)
+
+
+def _renumbering(
+    old: Iterable[Instance | Group], new: Iterable[Instance | Group]
+) -> dict[int, int]:
+    """Map the old numbers to the new ones, for the entities that are in both configurations."""
+    numbers = {one.name: one.number for one in new}
+    return {one.number: numbers[one.name] for one in old if one.name in numbers}

@@ -1,0 +1,56 @@
+"""Recognising a unit after its node has been renamed.
+
+The names of a `service` block's units and components contain the node's name, but a unit's identity is its
+service and its node id.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from aisexec.config.types.cluster import Component, Unit
+
+_NODE_PART: Final = re.compile(r",safSu=.*(?=,safSg=)")
+
+
+def is_named_after_node(unit: Unit) -> bool:
+    """Return True if a unit's name follows its node's. SA-aware components must keep their names."""
+    return bool(unit.nodeid) and unit.name.startswith(f"safSu={unit.node},") and not unit.is_sa_aware
+
+
+def match_units(old: Sequence[Unit], new: Sequence[Unit], *, by_nodeid: bool) -> dict[int, int]:
+    """Map old unit numbers to new ones. Without `by_nodeid`, match only by name."""
+
+    def place(unit: Unit) -> tuple[int, str] | None:
+        is_placed = by_nodeid and is_named_after_node(unit)
+        return (unit.nodeid, unit.name.removeprefix(f"safSu={unit.node},")) if is_placed else None
+
+    places = {key: unit.number for unit in new if (key := place(unit))}
+    found = {unit.number: places[key] for unit in old if (key := place(unit)) and key in places}
+    taken = set(found.values())
+    names = {unit.name: unit.number for unit in new if unit.number not in taken}
+    by_name = {unit.number: names[unit.name] for unit in old if unit.name in names} | found
+    return dict(sorted(by_name.items()))
+
+
+def without_node(component: str) -> str:
+    """Return the part of a component's name that survives the renaming of its node."""
+    return _NODE_PART.sub("", component)
+
+
+def with_names(unit: Unit, names: Iterable[str]) -> Unit:
+    """Return a unit whose components have these names, where they differ only in the name of the node."""
+    known = {without_node(name): name for name in names} if is_named_after_node(unit) else {}
+    wanted = [known.get(without_node(one.name), one.name) for one in unit.components]
+    if wanted == [one.name for one in unit.components]:
+        return unit
+    named = (replace(one, name=name) for one, name in zip(unit.components, wanted, strict=True))
+    return replace(unit, components=tuple(named))
+
+
+def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
+    """Return a unit whose components are named like those of its `earlier` description."""
+    return with_names(unit, (one.name for one in earlier))

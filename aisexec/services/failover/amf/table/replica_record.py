@@ -1,0 +1,101 @@
+"""The record of which replicas of a service have its current data. See docs/internals/replicas.md.
+
+The record is a persistent cluster attribute, so it is replicated, merged and stored like the agents' own.
+The attribute's time is the record's version.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Set
+from enum import Enum, auto
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Group
+from aisexec.services.failover.amf.table.attributes import AttributeKey, Attributes
+
+RECORD_PREFIX: Final = "aisexec-replicas-"
+
+EPOCH: Final = 1 << 24
+"""The versions that one primary has for its changes. A promotion outranks all of its predecessor's."""
+
+RECORD_CACHE_SIZE: Final = 256
+"""The number of parsed records that are cached. Each delivered message reads them."""
+
+
+class DataState(Enum):
+    """What a partition knows about the data of one replica."""
+
+    CURRENT = auto()
+    STALE = auto()
+    """A primary has continued without the replica."""
+    UNKNOWN = auto()
+    """An absent node may have a newer record."""
+
+
+class ReplicaRecord(NamedTuple):
+    """The replicas that may be promoted. Invariant: `current` is a subset of `contenders`."""
+
+    version: int
+    primary: int
+    """The node that was promoted last, or 0."""
+    current: frozenset[int]
+    contenders: frozenset[int]
+    """The nodes that are current in this version, or in the one before or after it.
+
+    Only they can become primary, so only they can have made a newer record.
+    """
+    forced: bool = False
+    """True if an operator has accepted data loss, and the chosen replica has not been promoted yet."""
+
+    def advanced(self, primary: int, followers: Set[int]) -> ReplicaRecord:
+        """Return the next record on the way to one that lists exactly `followers`, or else this record.
+
+        A node is added or removed in two steps, so that a version which reaches only some disks is safe.
+        """
+        assert primary in followers
+        current = self.contenders & followers | {primary}
+        record = ReplicaRecord(self.version, primary, current, self.current | followers)
+        if record == self:
+            return self
+        is_promotion = primary != self.primary
+        return record._replace(version=_next_epoch(self.version) if is_promotion else self.version + 1)
+
+    def overridden(self, nodeid: int, time: int) -> ReplicaRecord:
+        """Return the record by which only this node is current. `time` is in nanoseconds since 1970.
+
+        The version has to outrank records that the partition has never seen, so it is taken from the clock.
+        """
+        version = max(_next_epoch(self.version), time // 10**9 * EPOCH)
+        return ReplicaRecord(version, 0, frozenset({nodeid}), frozenset({nodeid}), forced=True)
+
+    @property
+    def text(self) -> str:
+        """The value of the record's attribute."""
+        return json.dumps([self.primary, sorted(self.current), sorted(self.contenders), self.forced])
+
+
+def _next_epoch(version: int) -> int:
+    return (version // EPOCH + 1) * EPOCH
+
+
+def record_key(group: Group) -> AttributeKey:
+    """Return the key of the attribute that holds a group's record."""
+    return AttributeKey(0, RECORD_PREFIX + group.label, persistent=True)
+
+
+def read_record(attributes: Attributes, group: Group, nodes: frozenset[int]) -> ReplicaRecord:
+    """Return a group's record. Without a valid one, all of the group's `nodes` are current."""
+    value, version = attributes.get(record_key(group), (None, 0))
+    return _parse(value, version, nodes)
+
+
+@lru_cache(maxsize=RECORD_CACHE_SIZE)
+def _parse(value: str | None, version: int, nodes: frozenset[int]) -> ReplicaRecord:
+    try:
+        primary, current, contenders, forced = json.loads(value or "")
+        listed = frozenset(map(int, current))
+        return ReplicaRecord(version, int(primary), listed, listed.union(map(int, contenders)), bool(forced))
+    except (ValueError, TypeError, OverflowError):
+        return ReplicaRecord(version, 0, nodes, nodes)

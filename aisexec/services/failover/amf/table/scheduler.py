@@ -1,0 +1,179 @@
+"""The scheduler, which plans each changed group and issues the assignments that are safe to issue now.
+
+A handover takes several rounds: the old unit is quiesced, the new one is made active, then standbys follow.
+Each confirmation marks the group again, which triggers the next round.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group, Redundancy, Unit
+from aisexec.services.failover.amf.limits import GROUPS_PER_MESSAGE
+from aisexec.services.failover.amf.table.assignments import issue
+from aisexec.services.failover.amf.table.dependencies import waits_for_dependents
+from aisexec.services.failover.amf.table.fitness import shortfalls
+from aisexec.services.failover.amf.table.preferences import Move, Reason, apply_decision, decide
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    NONE,
+    QUIESCED,
+    STANDBY,
+    Assignment,
+    Phase,
+    PreviousActive,
+)
+from aisexec.services.failover.amf.table.state import Table, has_single_active, scopes
+from aisexec_ipc.layouts.amf import Admin, Entity, HaState
+
+
+def schedule(table: Table) -> None:
+    """Schedule up to GROUPS_PER_MESSAGE changed groups. The engine calls this after every message."""
+    if table.may_assign and table.phase is Phase.WORKING:
+        for group in list(table.dirty_groups)[:GROUPS_PER_MESSAGE]:
+            del table.dirty_groups[group]
+            _schedule_group(table, table.cluster.groups[group])
+    if table.admin:
+        _complete_shutdowns(table)
+
+
+def _schedule_group(table: Table, group: Group) -> None:
+    if 0 in table.maintenance:
+        return
+    if any(other in table.dirty_groups for other in group.avoided):
+        table.dirty_groups[group.number] = None  # the services that it gives way to choose first
+        return
+    units = candidates(table, group)
+    before = {number: table.plan[number] for number in group.instances}
+    current = (one for number in group.instances for one in table.assignments[number].values())
+    if group.adjusts and all(one.done for one in current):
+        before = {}
+    decision = decide(table, group, units, before)
+    apply_decision(table, group, decision)
+    plan = decision.plan
+    if any(plan.get(number, {}) != table.plan[number] for number in group.instances):
+        table.mark_related(group.number)
+    for number in group.instances:
+        table.plan[number] = plan.get(number, {})
+        _issue_next(table, group, number)
+    if decision.move is not None:
+        _record_move(table, decision.move)
+
+
+def _record_move(table: Table, move: Move) -> None:
+    """Give the reason for a move, which the history shows when the service is active again."""
+    source = table.cluster.units[move.source]
+    names = ", ".join(table.cluster.groups[number].label for number in sorted(move.others))
+    reason = {
+        Reason.FOLLOWER: f"{names} cannot run there",
+        Reason.SEPARATION: f"kept apart from {names}",
+        Reason.FAILBACK: "failback",
+    }[move.reason]
+    for instance, assignment in table.unit_assignments[move.source].items():
+        if assignment.may_be_active:
+            table.handovers[instance] = f"{source.label}: {reason}"
+
+
+def candidates(table: Table, group: Group) -> list[int]:
+    """Return the units of a group that placement may use, in order of preference."""
+    return [number for number in group.units if _is_candidate(table, table.cluster.units[number])]
+
+
+def _is_candidate(table: Table, unit: Unit) -> bool:
+    """Return True if placement may use the unit.
+
+    A unit on a lost node remains a candidate while it may be active. Its services therefore do not move until
+    the node is released.
+    """
+    assignments = table.unit_assignments[unit.number]
+    if unit.nodeid and table.is_in_maintenance(unit.nodeid) and unit.nodeid in table.present:
+        return bool(assignments)  # it keeps its assignments and gets no new ones
+    if not unit.nodeid or unit.nodeid in table.present:
+        return table.is_in_service(unit)
+    node = table.nodes.get(unit.nodeid)
+    return node is not None and node.ready and any(one.may_be_active for one in assignments.values())
+
+
+def _issue_next(table: Table, group: Group, instance: int) -> None:
+    """Issue the next assignments in an instance's plan, except those that must wait for another unit."""
+    plan = {} if table.missing_dependencies(group) else table.plan[instance]
+    current = table.assignments[instance]
+    has_to_wait = waits_for_dependents(table.cluster, group, table.plan, table.assignments)
+    for unit, one in list(current.items()):
+        stays = _is_in_maintenance(table, unit) or (has_to_wait and one.role is ACTIVE)
+        if table.hosts(table.cluster.units[unit]) <= table.present and not stays:
+            _withdraw(table, instance, unit, one, plan.get(unit, NONE))
+    plan = {unit: role for unit, role in plan.items() if not _is_in_maintenance(table, unit)}
+    for unit, role in plan.items():
+        is_assigned = unit in current and current[unit].role is ACTIVE
+        is_free = role is ACTIVE and not is_assigned and not _may_run_elsewhere(table, group, instance, unit)
+        if is_free and not _may_meet_excluded(table, table.cluster.units[unit]):
+            issue(table, instance, unit, ACTIVE)
+    actives = table.actives(instance)
+    confirmed = [unit in actives for unit, role in plan.items() if role is ACTIVE]
+    if all(confirmed) or (any(confirmed) and group.redundancy is Redundancy.N_WAY_ACTIVE):
+        for unit, role in plan.items():
+            has = current.get(unit)
+            if role is STANDBY and (has is None or (has.role is not STANDBY and has.done)):
+                issue(table, instance, unit, STANDBY)
+
+
+def _may_run_elsewhere(table: Table, group: Group, instance: int, unit: int) -> bool:
+    """Return True if activating the unit could make the instance run twice."""
+    if table.retained is not None and instance not in table.retained:
+        return True
+    if (
+        table.is_splitting
+    ):  # rule WITHHOLD: the other side may deliver other messages, and choose another unit
+        return True
+    return has_single_active(group) and (instance in table.orphans or bool(table.conflicts(instance, unit)))
+
+
+def _may_meet_excluded(table: Table, unit: Unit) -> bool:
+    """Return True if a service that must stay apart from the unit's may still be active on its node."""
+    for number in table.ties.excluded[unit.group]:
+        other = table.ties.units.get((number, unit.nodeid))
+        if other and any(one.may_be_active for one in table.unit_assignments[other.number].values()):
+            return True
+        if any(unit.nodeid in table.orphans.get(one, ()) for one in table.cluster.groups[number].instances):
+            return True
+    return False
+
+
+def _is_in_maintenance(table: Table, unit: int) -> bool:
+    return bool(table.maintenance) and table.is_in_maintenance(table.cluster.units[unit].nodeid)
+
+
+def _withdraw(table: Table, instance: int, unit: int, current: Assignment, planned: HaState) -> None:
+    """Quiesce an active unit if the plan no longer has it active, or remove an unplanned assignment."""
+    config = table.cluster.units[unit]
+    has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
+    if current.role is ACTIVE and planned is not ACTIVE:
+        # A move by preference has recorded its reason already if the stop had to wait for dependents.
+        reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
+        if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
+            table.handovers[instance] = f"{config.label}: {reason or 'moved'}"
+        table.previous_active[instance] = PreviousActive(unit, quiesced=True)
+        table.switchovers += 1
+        keys = (*scopes(config), (Entity.INSTANCE, instance))
+        drains = config.is_sa_aware and any(table.admin.get(key) is Admin.SHUTTING_DOWN for key in keys)
+        issue(table, instance, unit, HaState.QUIESCING if drains else QUIESCED)
+    elif planned is NONE and (current.role is STANDBY or has_stopped):
+        issue(table, instance, unit, NONE)
+
+
+def _handover_reason(table: Table, unit: Unit) -> str:
+    missing = table.missing_dependencies(table.cluster.groups[unit.group])
+    reason = next(table.obstacles(unit), None) or next(shortfalls(table, unit), None)
+    return reason or (f"{missing[0]} does not run" if missing else "")
+
+
+def _complete_shutdowns(table: Table) -> None:
+    """Change entities from SHUTTING_DOWN to LOCKED once they have only standby assignments left."""
+    for key in [key for key, state in table.admin.items() if state is Admin.SHUTTING_DOWN]:
+        if all(
+            one.role is STANDBY
+            for unit in table.cluster.units
+            for instance, one in table.unit_assignments[unit.number].items()
+            if key in (*scopes(unit), (Entity.INSTANCE, instance))
+        ):
+            table.admin[key] = Admin.LOCKED
+            table.mark_all_units()

@@ -1,0 +1,392 @@
+"""The replicated table and the queries on it. updates.py and scheduler.py change it.
+
+The central invariant: in a group that allows one active unit, a unit is assigned ACTIVE for an instance only
+while no other unit has `may_be_active` set for that instance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
+from aisexec.services.failover.amf.limits import HISTORY_MAX
+from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
+from aisexec.services.failover.amf.names import in_words, resource_name
+from aisexec.services.failover.amf.table.attributes import Attributes
+from aisexec.services.failover.amf.table.dependencies import missing_colocations, related_groups, stays_active
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    STANDBY,
+    Assignment,
+    HistoryEvent,
+    NodeState,
+    Phase,
+    Plan,
+    PreviousActive,
+    Trouble,
+    UnitState,
+)
+from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord, read_record
+from aisexec.services.failover.amf.table.stamps import Stamps
+from aisexec.services.failover.amf.table.ties import Ties, index_ties
+from aisexec_ipc.layouts.amf import Admin, Entity, Presence
+
+_RUNNING: Final = (Presence.INSTANTIATED, Presence.RESTARTING)
+
+
+@dataclass(slots=True)
+class Table:
+    """The cluster-wide state of all services, identical on every participating node."""
+
+    cluster: Cluster
+    present: frozenset[int] = frozenset()
+    """The ring members that have the agreed amf.conf."""
+    mismatched: frozenset[int] = frozenset()
+    """The ring members that have a different amf.conf."""
+    may_assign: bool = False
+    """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
+    retained: frozenset[int] | None = None
+    """The only instances that this partition may run, or None if it may run all of them.
+
+    It is set in a two-node cluster while the absent peer may be running the other instances.
+    """
+    is_splitting: bool = False
+    """True during a transitional configuration that has lost members."""
+    phase: Phase = Phase.GATHERING
+    last_serial: int = 0
+    """The serial number of the latest assignment."""
+    nodes: dict[int, NodeState] = field(default_factory=dict)
+    units: list[UnitState] = field(default_factory=list)
+    admin: dict[tuple[Entity, int], Admin] = field(default_factory=dict)
+    """The administrative state of every entity that is not unlocked."""
+    admin_time: int = 0
+    """The time of the latest change to `admin` or `maintenance`, by the requesting node's clock."""
+    admin_stamps: Stamps = field(default_factory=Stamps)
+    all_have_ledger: bool = True
+    """False if a member has no quorum provider. The newest state file then replaces all others, and fitness,
+    preferences and the records of replicas are off. Release 1.4.0 does the same, and all tables must agree.
+    """
+    maintenance: set[int] = field(default_factory=set)
+    """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
+    plan: Plan = field(default_factory=dict)
+    assignments: list[dict[int, Assignment]] = field(default_factory=list)
+    """The current assignments, by instance and then by unit."""
+    unit_assignments: list[dict[int, Assignment]] = field(default_factory=list)
+    """The same objects as in `assignments`, by unit and then by instance."""
+    orphans: dict[int, set[int]] = field(default_factory=dict)
+    """For each instance, the nodes on which it may still be active in a unit that a reload has removed."""
+    leftovers: set[int] = field(default_factory=set)
+    """The nodes that may still run an instance that a reload has removed. It needs `all_have_ledger`."""
+    previous_active: dict[int, PreviousActive] = field(default_factory=dict)
+    """The last active unit of each instance that is being handed over."""
+    handovers: dict[int, str] = field(default_factory=dict)
+    """For each instance that has lost its active unit, a text that names the unit and the reason."""
+    attributes: Attributes = field(default_factory=Attributes)
+    replica_reports: dict[int, ReplicaReport] = field(default_factory=dict)
+    """The latest report of each member in this ring. Snapshots omit the reports, as each ring has its own."""
+    fitness: dict[int, Fitness] = field(default_factory=dict)
+    """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
+    rechecking: set[int] = field(default_factory=set)
+    """The units whose nodes have to report again, because the fitness of another node has changed."""
+    troubles: dict[int, Trouble] = field(default_factory=dict)
+    """The reported trouble of each unit. Placement ignores it, and snapshots omit it."""
+    dirty_groups: dict[int, None] = field(default_factory=dict)
+    """The groups that need scheduling, as an ordered set."""
+    dirty_units: set[int] = field(default_factory=set)
+    """The units that the runner has to reconcile. The engine empties the set after each message."""
+    events: list[HistoryEvent] = field(default_factory=list)
+    """The events that have not been logged yet."""
+    history: list[HistoryEvent] = field(default_factory=list)
+    _related: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    ties: Ties = field(init=False)
+    switchovers: int = 0
+    failovers: int = 0
+
+    def __post_init__(self) -> None:
+        self.ties = index_ties(self.cluster)
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the state of all nodes, units and instances."""
+        self.phase = Phase.GATHERING
+        self.nodes = {node.nodeid: NodeState() for node in self.cluster.nodes}
+        self.units = [UnitState() for _ in self.cluster.units]
+        self.admin = {}
+        self.admin_stamps = Stamps()
+        self.maintenance = set()
+        self.plan = {instance.number: {} for instance in self.cluster.instances}
+        self.assignments = [{} for _ in self.cluster.instances]
+        self.unit_assignments = [{} for _ in self.cluster.units]
+        self.orphans, self.leftovers = {}, set()
+        self.previous_active = {}
+        self.handovers = {}
+        self.attributes = Attributes()
+        self.fitness, self.rechecking, self.troubles = {}, set(), {}
+        self.dirty_units = set(range(len(self.units)))
+        self._related = related_groups(self.cluster)
+        self.mark_all_groups()
+
+    # Marking work for the scheduler, the runner and the log.
+
+    def mark_group(self, group: int) -> None:
+        """Queue a group for scheduling, with the groups that are tied to it."""
+        self.dirty_groups[group] = None
+        self.mark_related(group)
+
+    def mark_related(self, group: int) -> None:
+        """Queue the groups that are tied to `group` by `with`, `after` or a separation for scheduling."""
+        self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
+        if self.all_have_ledger:
+            self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
+
+    def mark_all_groups(self) -> None:
+        """Queue every group for scheduling."""
+        self.dirty_groups = dict.fromkeys(range(len(self.cluster.groups)))
+
+    def mark_all_units(self) -> None:
+        """Make the runner reconcile every unit."""
+        self.dirty_units |= set(range(len(self.units)))
+
+    def record(self, event: HistoryEvent) -> None:
+        """Add an event to the history and queue it for the log."""
+        self.events.append(event)
+        self.history.append(event)
+        if len(self.history) > HISTORY_MAX:
+            del self.history[0]
+
+    # Units and instances.
+
+    def admin_state(self, entity: Entity, number: int) -> Admin:
+        """Return the administrative state of an entity."""
+        return self.admin.get((entity, number), Admin.UNLOCKED)
+
+    def hosts(self, unit: Unit) -> set[int]:
+        """Return the nodes that carry out a unit's assignments."""
+        return {unit.nodeid} if unit.nodeid else set(self.units[unit.number].registered_on.values())
+
+    def obstacles(self, unit: Unit) -> Iterator[str]:
+        """Yield the reasons why a unit cannot be assigned work."""
+        yield from self.own_obstacles(unit)
+        group = self.cluster.groups[unit.group]
+        for other in missing_colocations(self.cluster, group, unit.nodeid, self.plan):
+            yield f"{other} does not run on that node"
+        yield from self.separations(unit)
+
+    def separations(self, unit: Unit) -> Iterator[str]:
+        """Yield the obstacles that `apart` puts in a unit's way."""
+        for number in self.cluster.groups[unit.group].apart:
+            if self.occupies(other := self.cluster.groups[number], unit.nodeid):
+                yield f"it must stay apart from {other.label}"
+
+    def occupies(self, group: Group, nodeid: int) -> bool:
+        """Return True if a group is planned to be active on a node, and this partition may run it."""
+        unit = self.ties.units.get((group.number, nodeid))
+        allowed = (one for one in group.instances if self.retained is None or one in self.retained)
+        return unit is not None and any(self.plan[one].get(unit.number) is ACTIVE for one in allowed)
+
+    def own_obstacles(self, unit: Unit) -> Iterator[str]:
+        """Yield the obstacles of a unit that do not depend on where other services run."""
+        node, state = self.nodes.get(unit.nodeid), self.units[unit.number]
+        if not unit.nodeid:
+            pass
+        elif unit.nodeid in self.mismatched:
+            yield f"node {unit.node} has a different amf.conf"
+        elif unit.nodeid not in self.present:
+            yield f"node {unit.node} is not a member"
+        elif node is None or not node.ready:
+            yield f"node {unit.node} has not reported its state yet"
+        elif node.fault:
+            yield f"node {unit.node} has failed: {node.fault}"
+        if self.admin:
+            names = "the cluster", f"node {unit.node}", "its group", "it"
+            for name, key in zip(names, scopes(unit), strict=True):
+                if key in self.admin:
+                    yield f"{name} is {in_words(self.admin[key])}"
+        if (fitness := self.fitness.get(unit.number, FIT)).is_barred:
+            yield fitness.reason
+        if state.fault:
+            yield f"it has failed: {state.fault}"
+        elif unit.is_sa_aware and state.presence not in _RUNNING:
+            yield f"it is {in_words(state.presence)}"
+        if not self.cluster.groups[unit.group].enabled:
+            yield "it is disabled in amf.conf"
+
+    def is_in_service(self, unit: Unit) -> bool:
+        """Return True if the unit can be assigned work."""
+        return next(self.obstacles(unit), None) is None
+
+    def should_instantiate(self, unit: Unit) -> bool:
+        """Return True if the unit is SA-aware and should be running, with or without an assignment."""
+        return (
+            unit.is_sa_aware
+            and bool(unit.nodeid)
+            and self.phase is not Phase.GATHERING
+            and not self.units[unit.number].fault
+            and all(self.admin.get(key) is not Admin.LOCKED_INSTANTIATION for key in scopes(unit))
+        )
+
+    def actives(self, instance: int) -> list[int]:
+        """Return the units that have confirmed that they are active for an instance."""
+        return [unit for unit, one in self.assignments[instance].items() if one.role is ACTIVE and one.done]
+
+    def conflicts(self, instance: int, unit: int) -> list[int]:
+        """Return the other units that may be active for an instance which allows only one active unit."""
+        if not has_single_active(self.cluster.groups[self.cluster.units[unit].group]):
+            return []
+        assignments = self.assignments[instance].items()
+        return [other for other, one in assignments if one.may_be_active and other != unit]
+
+    def is_contested(self, instance: int, unit: int) -> bool:
+        """Return True if another unit may be active for the instance, or if cluster startup is unfinished.
+
+        During startup, a node that has not reported yet may still turn out to run the instance.
+        """
+        return self.phase is not Phase.WORKING or bool(self.conflicts(instance, unit))
+
+    def missing_dependencies(self, group: Group) -> list[str]:
+        """Return the services that must run before this group (`after`) but are stopped or about to stop."""
+        needed = (self.cluster.groups[number] for number in group.needs)
+        return [other.label for other in needed if not stays_active(other, self.plan, self.assignments)]
+
+    def score(self, unit: Unit) -> int | None:
+        """Return the promotion score of a unit's replica, or None if it must not be promoted."""
+        if unit.replica is None:
+            return None
+        resource = resource_name(unit.replica.name)
+        score = self.attributes.score(unit.nodeid, resource, or_persistent=self.all_have_ledger)
+        return score if score is not None and score >= 0 else None
+
+    def scores(self, group: Group) -> Mapping[int, int] | None:
+        """Return the scores of the units that could be promoted now, or None for a group without replicas."""
+        if self.cluster.units[group.units[0]].replica is None:
+            return None
+        assigned = [one for instance in group.instances for one in self.assignments[instance].items()]
+        is_current = {
+            unit: self.data_state(group, self.cluster.units[unit].nodeid) is DataState.CURRENT
+            for unit, _ in assigned
+        }
+        assigned = [(unit, one) for unit, one in assigned if is_current[unit]]
+        is_first_start = not any(instance in self.handovers for instance in group.instances)
+        if is_first_start and not all(one.done for _, one in assigned):
+            return {}  # a replica with a higher score may still be starting
+        standbys = [unit for unit, one in assigned if one.role is STANDBY and one.done]
+        if self.guards_replicas(group) and self.replica_record(group).forced:
+            return dict.fromkeys(standbys, 0)  # the operator also overrules the agent
+        found = {unit: self.score(self.cluster.units[unit]) for unit in standbys}
+        return {unit: score for unit, score in found.items() if score is not None}
+
+    def is_barred_by_agent(self, unit: Unit) -> bool:
+        """Return True if the unit's replica has a negative score. Some agents give standbys none at all."""
+        assert unit.replica is not None
+        return (self.attributes.score(unit.nodeid, resource_name(unit.replica.name)) or 0) < 0
+
+    # The data of replicas.
+
+    def guards_replicas(self, group: Group) -> bool:
+        """Return True if only current replicas of the group are promoted."""
+        return self.all_have_ledger and has_one_primary(self.cluster, group)
+
+    def nodes_of(self, group: Group) -> frozenset[int]:
+        """Return the nodes that host the units of a group."""
+        return frozenset(self.cluster.units[number].nodeid for number in group.units)
+
+    def has_primary(self, group: Group) -> bool:
+        """Return True if a member's unit of the group is active or is about to be."""
+        assigned = self.assignments[group.instances[0]].items()
+        return any(one.role is ACTIVE and self.cluster.units[n].nodeid in self.present for n, one in assigned)
+
+    def replica_record(self, group: Group) -> ReplicaRecord:
+        """Return the newest record of the group's current replicas that the members have."""
+        return read_record(self.attributes, group, self.nodes_of(group))
+
+    def record_statuses(self, group: Group) -> Mapping[int, RecordStatus]:
+        """Return each member's status of the group's record, or nothing until all report from one term."""
+        reports = self.replica_reports
+        if reports.keys() != self.present or len({report.term for report in reports.values()}) != 1:
+            return {}
+        return {
+            n: one for n, report in reports.items() for one in report.records if one.group == group.number
+        }
+
+    def is_record_certain(self, group: Group) -> bool:
+        """Return True if no absent node can have a newer record of the group."""
+        return any(one.is_certain for one in self.record_statuses(group).values())
+
+    def data_state(self, group: Group, nodeid: int) -> DataState:
+        """Return whether a node has the group's current data. Without the guard, the agent alone decides."""
+        if not self.guards_replicas(group):
+            return DataState.CURRENT
+        if not self.is_record_certain(group):
+            return DataState.UNKNOWN
+        return DataState.CURRENT if nodeid in self.replica_record(group).current else DataState.STALE
+
+    # Nodes.
+
+    @property
+    def coordinator(self) -> int:
+        """The participating member with the lowest node id.
+
+        Only this node sends the cluster-wide messages that are triggered by timers and quorum changes.
+        """
+        return min(self.present, default=0)
+
+    def is_in_maintenance(self, nodeid: int) -> bool:
+        """Return True if the node, or the whole cluster, is in maintenance."""
+        return not self.maintenance.isdisjoint((0, nodeid))
+
+    def runs_without_lease(self, nodeid: int) -> bool:
+        """Return True if the node's services may keep running indefinitely when the node is lost."""
+        return self.is_in_maintenance(nodeid) or (nodeid in self.nodes and self.nodes[nodeid].unleased)
+
+    @property
+    def unleased(self) -> set[int]:
+        """The nodes that have left maintenance but have not yet confirmed that their lease is enforced."""
+        return {nodeid for nodeid, node in self.nodes.items() if node.unleased}
+
+    @property
+    def unreleased(self) -> set[int]:
+        """The nodes that may run services: those that have reported, and those with removed units."""
+        ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
+        return ready.union(self.leftovers, *self.orphans.values())
+
+    @property
+    def unreported(self) -> set[int]:
+        """The members that have not yet reported what they run."""
+        known = {nodeid for nodeid, node in self.nodes.items() if nodeid in self.present and not node.ready}
+        return known.union(self.present - self.nodes.keys()) if self.cluster.any_node else known
+
+    @property
+    def absent_without_lease(self) -> set[int]:
+        """The absent nodes that block the cluster's startup because they may run services without a lease."""
+        absent = self.nodes.keys() - self.present if self.phase is Phase.GATHERING else ()
+        return {nodeid for nodeid in absent if self.runs_without_lease(nodeid)}
+
+
+def scopes(unit: Unit) -> tuple[tuple[Entity, int], ...]:
+    """Return the entities whose administrative state affects a unit: cluster, node, group and the unit."""
+    return (
+        (Entity.CLUSTER, 0), (Entity.NODE, unit.nodeid), (Entity.GROUP, unit.group),
+        (Entity.UNIT, unit.number),
+    )  # fmt: skip
+
+
+def has_single_active(group: Group) -> bool:
+    """Return True if at most one unit of the group may be active for each instance."""
+    several = group.redundancy is Redundancy.TWO_N and group.active > 1
+    return group.redundancy is not Redundancy.N_WAY_ACTIVE and not several
+
+
+def has_one_primary(cluster: Cluster, group: Group) -> bool:
+    """Return True if the group has replicas, of which only one is promoted."""
+    has_replicas = bool(group.units) and cluster.units[group.units[0]].replica is not None
+    return has_replicas and has_single_active(group) and len(group.instances) == 1
+
+
+def is_adoptable(group: Group) -> bool:
+    """Return True if a unit of this group that is found running can be adopted.
+
+    The group must have exactly one instance; otherwise it is unknown which one the unit is serving.
+    """
+    return len(group.instances) == 1

@@ -1,0 +1,311 @@
+"""The changes that delivered messages make to the table. Each marks the groups that need scheduling."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from aisexec.config.types.cluster import Kind
+from aisexec.services.failover.amf.messages import (
+    AssignmentDone,
+    ComponentPresence,
+    ErrorCleared,
+    ErrorReported,
+    FailbackDue,
+    RunningUnit,
+    StepPending,
+    TroubleReport,
+    UnitFailed,
+    UnitPresence,
+    UnitReport,
+)
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.assignments import complete_if_confirmed, confirm, issue, release
+from aisexec.services.failover.amf.table.attributes import SCORE_PREFIX, AttributeKey
+from aisexec.services.failover.amf.table.preferences import note_failure
+from aisexec.services.failover.amf.table.records import (
+    ACTIVE,
+    QUIESCED,
+    STANDBY,
+    Failback,
+    HistoryEvent,
+    NodeState,
+    PendingStep,
+    Phase,
+    Trouble,
+    UnitState,
+)
+from aisexec.services.failover.amf.table.state import Table, is_adoptable
+from aisexec_ipc.layouts.amf import Admin, Entity, Presence
+
+# Nodes.
+
+
+def enter_phase(table: Table, phase: Phase) -> None:
+    """Advance cluster startup to at least `phase`. Continue to WORKING once all SA-aware units run."""
+    if phase > table.phase:
+        table.phase = phase
+        table.mark_all_units()
+        table.mark_all_groups()
+    if table.phase is Phase.STARTING and all(
+        table.units[unit.number].presence is Presence.INSTANTIATED or not table.should_instantiate(unit)
+        for unit in table.cluster.units
+    ):
+        enter_phase(table, Phase.WORKING)
+
+
+def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
+    """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
+    table.leftovers.discard(nodeid)
+    for instance in list(table.orphans):
+        clear_orphans(table, instance, nodeid)
+    for number, state in enumerate(table.units):
+        for component in [index for index, host in state.registered_on.items() if host == nodeid]:
+            _set_registration(table, ComponentPresence(number, component, registered=False), nodeid, time)
+    if nodeid not in table.nodes:
+        return
+    table.nodes[nodeid] = NodeState()
+    if table.cluster.any_node and all(node.nodeid != nodeid for node in table.cluster.nodes):
+        del table.nodes[nodeid]  # a snapshot would omit it, and the tables must stay equal
+    table.attributes.drop(nodeid)
+    for unit in table.cluster.units:
+        if unit.nodeid == nodeid:
+            release(table, unit, time, reason)
+            table.units[unit.number] = UnitState()
+            table.mark_group(unit.group)
+
+
+def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
+    """Record that nothing runs on a node, and make it ready for assignments."""
+    release_node(table, nodeid, time, reason)
+    if nodeid in table.nodes or table.cluster.any_node:
+        table.nodes[nodeid] = NodeState(ready=True)
+    if table.phase is Phase.GATHERING and all(node.ready for node in table.nodes.values()):
+        enter_phase(table, Phase.STARTING)
+
+
+def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
+    """Record that a node runs these units and no others.
+
+    A unit is told to stop if another unit may already be active for its instance.
+    """
+    at_startup = table.phase is not Phase.WORKING
+    was_unleased = nodeid in table.unleased
+    set_node_idle(table, nodeid, time, "daemon restarted")
+    if was_unleased:
+        table.nodes[nodeid].unleased = True
+    for running in units:
+        unit = table.cluster.units[running.unit]
+        group = table.cluster.groups[unit.group]
+        if unit.nodeid == nodeid and is_adoptable(group):
+            _adopt_unit(table, group.instances[0], running, nodeid, time, at_startup=at_startup)
+
+
+def _adopt_unit(
+    table: Table, instance: int, running: RunningUnit, nodeid: int, time: int, *, at_startup: bool
+) -> None:
+    unit, standby, complete = running
+    conflicts = table.conflicts(instance, unit)
+    # During startup no node has acted on its report yet, so a fully running unit may displace partly running
+    # ones.
+    displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
+    if displaces and complete and not standby:
+        while conflicts:
+            _stop_conflicting(table, instance, conflicts.pop())
+    if not standby and (instance in table.orphans or conflicts):
+        _stop_conflicting(table, instance, unit)
+        return
+    # Running a standby does not entitle this partition to the instance: the absent peer is presumably active.
+    if table.retained is not None and not standby:
+        table.retained |= {instance}
+    table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
+    issue(table, instance, unit, role)
+    if complete:
+        confirm(table, unit, instance, table.last_serial, nodeid, time)
+
+
+def _stop_conflicting(table: Table, instance: int, unit: int) -> None:
+    """Tell a unit to stop, and keep other units from becoming active until it has stopped."""
+    table.plan[instance].pop(unit, None)
+    issue(table, instance, unit, QUIESCED)
+    table.assignments[instance][unit].may_be_active = True
+
+
+def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
+    """Record that a node no longer runs the instance in any unit that a reload has removed."""
+    if instance not in table.orphans:
+        return
+    table.orphans[instance].discard(nodeid)
+    if not table.orphans[instance]:
+        del table.orphans[instance]
+    table.mark_group(table.cluster.instances[instance].group)
+
+
+def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
+    """Mark a node as failed, so that it gets no assignments. An empty `reason` clears the mark."""
+    if nodeid in table.nodes:
+        table.nodes[nodeid].fault = reason
+        table.mark_all_groups()
+
+
+def retain_active(table: Table) -> None:
+    """Restrict this partition to the instances that may already be active on its own nodes."""
+    if table.retained is None:
+        table.retained = frozenset(
+            instance
+            for instance, units in enumerate(table.assignments)
+            for unit, assignment in units.items()
+            if assignment.may_be_active and table.hosts(table.cluster.units[unit]) <= table.present
+        )
+
+
+def lift_retention(table: Table) -> None:
+    """Allow this partition to run all instances again. Called once no other partition can run any."""
+    if table.retained is not None:
+        table.mark_all_units()
+    table.retained = None
+    table.mark_all_groups()
+
+
+# Units.
+
+
+def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> None:
+    """Apply a node's report about a unit. Raise LookupError if the unit or component does not exist."""
+    match report:
+        case AssignmentDone(unit, instance, serial):
+            confirm(table, unit, instance, serial, sender, time)
+        case StepPending(unit, _, component, stopping):
+            table.units[unit].step = PendingStep(component, stopping, time)
+        case UnitPresence():
+            _set_presence(table, report, time)
+        case ComponentPresence():
+            _set_registration(table, report, sender, time)
+        case UnitFailed():
+            _fail_unit(table, report, time)
+            if report.node_failed:
+                set_node_fault(table, sender, report.reason)
+        case ErrorReported() | ErrorCleared():
+            _apply_error(table, report, time)
+        case TroubleReport(unit, reason, has_failed) if table.cluster.units[unit].nodeid == sender:
+            table.troubles.pop(unit, None)
+            if reason:
+                table.troubles[unit] = Trouble(reason, has_failed, time)
+        case FailbackDue(unit) if table.units[unit].failback is Failback.WAITING:
+            table.units[unit].failback = Failback.DUE
+            table.mark_group(table.cluster.units[unit].group)
+
+
+def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
+    unit, presence, note = report
+    state = table.units[unit]
+    if note:
+        table.record(HistoryEvent(time, Entity.UNIT, unit, unit, note))
+    if presence is not state.presence or note:
+        state.presence, state.since, state.note = presence, time, note or state.note
+        table.mark_group(table.cluster.units[unit].group)
+        enter_phase(table, table.phase)
+
+
+def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time: int) -> None:
+    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    if report.registered:
+        state.registered_on[report.component] = nodeid
+    elif state.registered_on.get(report.component) == nodeid:
+        del state.registered_on[report.component]
+    complete = len(state.registered_on) == len(unit.components)
+    state.presence = Presence.INSTANTIATED if complete else Presence.UNINSTANTIATED
+    state.since = time
+    for instance, assignment in list(table.unit_assignments[unit.number].items()):
+        assignment.unconfirmed &= table.hosts(unit)
+        complete_if_confirmed(table, unit.number, instance, assignment, time)
+    table.dirty_units.add(unit.number)
+    table.mark_group(unit.group)
+    enter_phase(table, table.phase)
+
+
+def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
+    unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
+    if not any(one.serial <= report.serial for one in table.unit_assignments[unit.number].values()):
+        return  # a duplicate, or the unit had no assignment
+    note_failure(table, unit, time)
+    release(table, unit, time, reason, report.serial)
+    state.presence, state.since, state.note = Presence.UNINSTANTIATED, time, reason
+    state.fault, state.step = "" if report.auto_repair else reason, None
+    table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, f"failed: {reason}"))
+    table.failovers += 1
+    table.mark_group(unit.group)
+
+
+def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) -> None:
+    """Set or clear a unit's fault. Only external components set one; the runner handles the others."""
+    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    component = unit.components[report.component]
+    if isinstance(report, ErrorCleared):
+        repair_unit(table, unit.number)
+    elif component.kind is Kind.EXTERNAL:
+        state.fault = state.note = f"{component.name}: {report.reason}"
+        state.since = time
+        table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, state.fault))
+        table.mark_group(unit.group)
+        table.dirty_units.add(unit.number)
+
+
+def repair_unit(table: Table, unit: int) -> None:
+    """Clear a unit's fault, so that it can be assigned work again."""
+    table.units[unit].fault = ""
+    table.dirty_units.add(unit)
+    table.mark_group(table.cluster.units[unit].group)
+
+
+def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
+    """Set or delete a node attribute. Reschedule the node's replicas, as it may be a promotion score."""
+    may_be_score = not key.persistent or (table.all_have_ledger and key.name.startswith(SCORE_PREFIX))
+    if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
+        for unit in table.cluster.units:
+            if unit.nodeid == key.nodeid and unit.replica is not None:
+                table.mark_group(unit.group)
+
+
+# Administrative commands.
+
+
+def set_admin_state(table: Table, target: EntityRef, state: Admin) -> None:
+    """Lock, unlock or shut down an entity."""
+    if state is Admin.UNLOCKED:
+        table.admin.pop((target.entity, target.number), None)
+    else:
+        table.admin[target.entity, target.number] = state
+    table.mark_all_units()
+    table.mark_all_groups()
+
+
+def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) -> None:
+    """Set the nodes that are in maintenance to `nodes`.
+
+    A node that leaves maintenance is marked `unleased` until it confirms that its lease is enforced again.
+    `restored` means that `nodes` comes from a state file, which already records the nodes with that mark.
+    """
+    unknown = not restored and table.phase is Phase.GATHERING
+    if table.maintenance - nodes:
+        for nodeid, node in table.nodes.items():
+            may_run_services = node.ready or nodeid in table.present or unknown
+            node.unleased |= table.is_in_maintenance(nodeid) and may_run_services
+    table.maintenance = nodes
+    table.mark_all_units()
+    table.mark_all_groups()
+
+
+def swap_units(table: Table, one: int, other: int) -> None:
+    """Exchange the planned roles of two units of a group."""
+    swapped = {one: other, other: one}
+    group = table.cluster.groups[table.cluster.units[one].group]
+    for instance in group.instances:
+        table.plan[instance] = {swapped.get(unit, unit): role for unit, role in table.plan[instance].items()}
+    table.mark_group(group.number)
+
+
+def clear_plan(table: Table, group: int) -> None:
+    """Discard a group's plan, so that its instances return to their preferred units."""
+    for instance in table.cluster.groups[group].instances:
+        table.plan[instance] = {}
+    table.mark_group(group)

@@ -1,0 +1,1 @@
+"""Runs the fence agents. The ledger decides when a node is fenced, and records the result."""

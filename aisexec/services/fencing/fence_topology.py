@@ -1,0 +1,206 @@
+"""The fence devices of a configuration, and the levels in which they fence each node.
+
+Levels are tried in turn until one succeeds, and a level succeeds if all its devices do. The daemon,
+`aisexec -t` and `aisctl node fence-test` all read the topology from cmap keys through this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from itertools import count, takewhile
+from typing import Final, NamedTuple
+
+from aisexec.icmap import Icmap
+from aisexec.services.base.programs import Command
+from aisexec.services.fencing import fence_agents
+from aisexec.services.fencing.fence_agents import HIDDEN, agent_input, hide_secrets, read_agent, split_options
+
+DEVICE_PREFIX: Final = "amf.fence_device."
+"""The keys of a `fence_device` section follow this prefix and the section's position."""
+
+DEFAULT_DEVICE: Final = "default"
+"""The name of the device that `amf.fence` and the nodes' `fence` keys describe."""
+
+FENCE_TIMEOUT_MS: Final = 60_000
+"""The default of `amf.fence_timeout`."""
+
+REQUEST_KEY: Final = "runtime.aisexec.fence_request."
+"""This prefix and a node id name the cmap key with the state of an operator's last request to fence it."""
+
+
+class RequestState(StrEnum):
+    """The values of REQUEST_KEY. FAILED is followed by a colon and the reason."""
+
+    RUNNING = "running"
+    FENCED = "fenced"
+    FAILED = "failed"
+
+
+class Target(NamedTuple):
+    """A node that is to be fenced."""
+
+    nodeid: int
+    name: str
+
+
+class Device(NamedTuple):
+    """A fence device, with its settings for one node."""
+
+    name: str
+    node: str
+    argv: tuple[str, ...]
+    """The agent, or a custom command with its arguments."""
+    options: Mapping[str, str] | None
+    """The agent's options for this node, or None for a custom command."""
+    timeout: float
+    """The seconds that one run may take."""
+    has_status: bool = False
+    """True if the agent's action `status` tells whether the node is fenced."""
+    unfences: bool = False
+    """True if the device cuts off storage and not power, and the node has to run `on` for itself."""
+    reboots: bool = False
+    """True if the node is to be powered on again after it has been fenced."""
+
+    @property
+    def program(self) -> str:
+        return self.argv[0]
+
+    @property
+    def cuts_power(self) -> bool:
+        """False if the node keeps running when this device has fenced it."""
+        agent = self.program.rpartition("/")[2]
+        is_storage = self.unfences or agent in fence_agents.UNFENCING | fence_agents.FABRIC
+        return not (is_storage or self.is_heuristic)
+
+    @property
+    def is_heuristic(self) -> bool:
+        """True if the device does nothing to the node, and only decides whether its level goes on."""
+        return self.program.rpartition("/")[2] in fence_agents.HEURISTICS
+
+    @property
+    def label(self) -> str:
+        """The device's name in messages."""
+        return self.program if self.name == DEFAULT_DEVICE else f"{self.name} ({self.program})"
+
+    def command(self, action: str) -> Command:
+        """Return the command for an action. A custom command has only the action `off`."""
+        if self.options is None:
+            assert action == "off"
+            return Command((*self.argv, self.node), {}, keeps=False, leased=False)
+        stdin = agent_input(self.options, self.node, action)
+        return Command(self.argv, {}, keeps=False, leased=False, input=stdin)
+
+    def clean_output(self, output: str) -> str:
+        """Return a command's output without passwords. Any argument of a custom command may be one."""
+        if self.options is not None:
+            lines = (line for line in output.splitlines() if not line.endswith(fence_agents.USAGE_HINT))
+            return hide_secrets("\n".join(lines), self.options)
+        values = (word.partition("=")[2] or word for word in self.argv[1:] if word[0] != "-" or "=" in word)
+        for value in sorted(values, key=len, reverse=True):
+            output = output.replace(value, HIDDEN)
+        return output
+
+
+Level = tuple[Device, ...]
+
+
+class Topology:
+    """A view of the fence devices in cmap. It caches nothing, so a reload takes effect at once."""
+
+    def __init__(self, values: Icmap) -> None:
+        self._values = values
+
+    @property
+    def is_configured(self) -> bool:
+        """True if there is a fence device for any node."""
+        return bool(self._values.text("amf.fence") or self._values.text(f"{DEVICE_PREFIX}0.agent"))
+
+    def devices(self, target: Target) -> dict[str, Device]:
+        """Return the devices that can fence a node, by name. Raise ValueError for open quotes."""
+        values, found = self._values, {}
+        if command := values.text("amf.fence"):
+            own = self._node_setting(target, "fence")
+            device = self._device(DEFAULT_DEVICE, command, target, own, "")
+            if own or device.options is None:
+                found[device.name] = device
+        for prefix in self._device_prefixes():
+            lines = list(takewhile(bool, (values.text(f"{prefix}node.{index}") for index in count())))
+            nodes = dict(split_node_line(line) for line in lines)
+            names = (target.name, str(target.nodeid), self._node_setting(target, "ring0_addr"))
+            listed = next((nodes[name] for name in names if name in nodes), None)
+            if listed is not None or not lines:
+                name, command = values.text(prefix + "name"), values.text(prefix + "agent")
+                found[name] = self._device(name, command, target, listed or "", prefix)
+        return found
+
+    def levels(self, target: Target) -> list[Level]:
+        """Return a node's levels in the order in which they are tried. Raise ValueError if they are invalid.
+        """
+        devices = self.devices(target)
+        written = self.written_levels(target)
+        if not written:
+            return [tuple(devices.values())] if devices else []
+        levels = []
+        for names in split_levels(written):
+            missing = [name for name in names if name not in devices]
+            if not missing:
+                levels.append(tuple(devices[name] for name in names))
+            elif len(missing) < len(names):
+                raise ValueError(f"{missing[0]} is part of a fence level, but cannot fence {target.name}")
+        return levels
+
+    def written_levels(self, target: Target) -> str:
+        """Return the `fence_levels` setting that applies to a node, or an empty string."""
+        return self._node_setting(target, "fence_levels") or self._values.text("amf.fence_levels")
+
+    def _device_prefixes(self) -> Iterator[str]:
+        prefixes = (f"{DEVICE_PREFIX}{index}." for index in count())
+        return takewhile(lambda prefix: bool(self._values.text(prefix + "agent")), prefixes)
+
+    def _device(self, name: str, command: str, target: Target, own: str, prefix: str) -> Device:
+        """Return a device for one node. `prefix` is empty for the default device, which has no section."""
+        values = self._values
+        timeout_ms = values.number("amf.fence_timeout", FENCE_TIMEOUT_MS)
+        timeout = (values.number(prefix + "timeout", timeout_ms) if prefix else timeout_ms) / 1000
+        agent = read_agent(command)
+        if agent is None:
+            return Device(name, target.name, tuple(command.split()), None, timeout)
+
+        def switch(key: str, default: bool) -> bool:
+            return {"yes": True, "no": False}.get(values.text(prefix + key) if prefix else "", default)
+
+        kind = agent.program.rpartition("/")[2]
+        options = agent.options | split_options(own)
+        options.pop("action", None)
+        if prefix and options.keys().isdisjoint(("plug", "port", "key")):
+            options["plug"] = target.name  # agents such as fence_sbd do not read `nodename`
+        if kind == "fence_sbd" and "power_timeout" not in options:
+            options.setdefault("disable_timeout", "1")  # or it gives up after 30 s, whatever msgwait is
+        unfences = switch("unfence", kind in fence_agents.UNFENCING)
+        has_status = switch("status", kind not in fence_agents.WITHOUT_STATUS)
+        reboots = agent.action == "reboot" and not unfences and kind not in fence_agents.WITHOUT_REBOOT
+        return Device(name, target.name, (agent.program,), options, timeout, has_status, unfences, reboots)
+
+    def _node_setting(self, target: Target, key: str) -> str:
+        """Return a setting from a node's section of the nodelist."""
+        values = self._values
+        for found in values.keys("nodelist.node."):
+            node, _, last = found.rpartition(".")
+            if last == key and (
+                values.number(f"{node}.nodeid", -1) == target.nodeid
+                or values.text(f"{node}.name") == target.name
+            ):
+                return values.text(found)
+        return ""
+
+
+def split_node_line(line: str) -> tuple[str, str]:
+    """Split the value of a `node` key in a `fence_device` section into the node and its options."""
+    node, options, *_ = *line.split(maxsplit=1), "", ""
+    return node, options
+
+
+def split_levels(written: str) -> list[list[str]]:
+    """Return the device names of each level in a setting such as `ipmi, pdu_a + pdu_b`."""
+    return [[name.strip() for name in level.split("+")] for level in written.split(",")]

@@ -1,0 +1,368 @@
+"""Fencing: powering off a node or cutting it off from storage, so that others can safely take over from it.
+
+With a fence device in corosync.conf, a lost node's services and locks are freed only after one of its levels
+has succeeded, unless `fence_required: no` also accepts an expired lease. The levels are retried until one
+succeeds, the node rejoins, or an operator declares the node gone. A level that cuts no power does not replace
+the wait for the lease.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Set
+from functools import partial
+from typing import Final, NamedTuple
+
+from aisexec.services.base.lease import configured_lease
+from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.base.service import Context
+from aisexec.services.fencing.fence_agents import IS_OFF
+from aisexec.services.fencing.fence_topology import Device, Level, Target, Topology
+from aisexec.services.fencing.tasks import (
+    POLL_INTERVAL,
+    RETRY_MAX,
+    RETRY_MIN,
+    Notify,
+    Sleep,
+    Steps,
+    Task,
+    Tasks,
+    act,
+    has_status,
+    problem_of,
+)
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
+
+FENCE_DELAY_MS: Final = 5000
+"""The default of `amf.fence_delay`."""
+
+STATUS_TIMEOUT: Final = 5.0
+"""Seconds for the device to report "off" after a fence agent's off action has succeeded."""
+
+STATUS_POLL_INTERVAL: Final = 0.5
+
+LEAVE_TIMEOUT_LEASES: Final = 3
+"""The number of leases within which a member that has been powered off must have left the ring."""
+
+
+class FenceConfig(Topology):
+    """The fencing settings, read from cmap on every use so that a reload takes effect at once."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context.map)
+        self._context = context
+
+    @property
+    def is_required(self) -> bool:
+        """True if a lost node's services may fail over only after it has been fenced."""
+        return self.is_configured and self._values.text("amf.fence_required") != "no"
+
+    @property
+    def delay(self) -> float:
+        """The seconds that the loser of a two-node fence race waits."""
+        return self._values.number("amf.fence_delay", FENCE_DELAY_MS) / 1000
+
+    def has_device(self, nodeid: int) -> bool:
+        """Return False if fencing is configured, but none of the devices is for this node."""
+        try:
+            return not self.is_configured or bool(self.devices(self._target(nodeid)))
+        except ValueError:  # a broken setting must not turn a required fence into an optional one
+            return True
+
+    def can_power_off(self, nodeid: int) -> bool:
+        """Return False if every level leaves the node running."""
+        try:
+            return any(map(_cuts_power, self.levels(self._target(nodeid))))
+        except ValueError:  # an attempt reports the broken setting
+            return True
+
+    def always_powers_off(self, nodeid: int) -> bool:
+        """Return False if any level leaves the node running."""
+        try:
+            return all(map(_cuts_power, self.levels(self._target(nodeid))))
+        except ValueError:
+            return False
+
+    def _target(self, nodeid: int) -> Target:
+        return Target(nodeid, self._context.options.names.get(nodeid) or str(nodeid))
+
+
+def _cuts_power(level: Level) -> bool:
+    return any(device.cuts_power for device in level)
+
+
+class FencePolicy(NamedTuple):
+    """What AMF knows about a node, by its id."""
+
+    is_in_maintenance: Callable[[int], bool] = lambda nodeid: False
+    hosts_services: Callable[[int], bool] = lambda nodeid: True
+    workload: Callable[[int], int] = lambda nodeid: 0
+    """The number of services that the node would lose in a fence race."""
+    stop_time: Callable[[int], float] = lambda nodeid: 0.0
+    """The seconds that the node's services take to stop, by this node's definitions and agents."""
+    unsure_members: Callable[[], Set[int]] = frozenset
+    """The members that have yet to report which services they run."""
+    runs_no_services: Callable[[], bool] = lambda: True
+    """Whether this node knows that no service runs on it."""
+
+
+class Hooks(NamedTuple):
+    """The callbacks that all fence operations share."""
+
+    may_run: Callable[[], bool]
+    on_fenced: Callable[[int, bool], None]
+
+
+class Fence:
+    """The attempts to fence one node."""
+
+    def __init__(self, tasks: Tasks, target: Target, hooks: Hooks) -> None:
+        self._tasks = tasks
+        self._context = tasks.context
+        self._config = FenceConfig(tasks.context)
+        self._target = target
+        self._may_run, self._on_fenced = hooks
+        self.progress = f"fencing of {target.name}"
+        """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
+        self.has_succeeded = False
+        self.is_requested = False
+        """True if the node is fenced on request, and not because the ledger waits for it."""
+        self.on_done: list[Callable[[str], None]] = []
+        """The callbacks for the outcome of the current attempt: why it has failed, or an empty string."""
+        self._switched_off: dict[str, Device] = {}
+        """The devices that have to be switched on again when the node has been fenced."""
+        self._is_powered_off = self._must_power_off = False
+
+    def start(self, delay: float) -> None:
+        """Fence a lost node after `delay` seconds, and retry until that succeeds."""
+        self._start(self._fence_lost_node(delay))
+
+    def start_requested(self, reason: str, *, must_power_off: bool) -> None:
+        """Make one attempt to fence a node, which may be a member."""
+        self.is_requested, self._must_power_off = True, must_power_off
+        self._start(self._fence_on_request(reason))
+
+    def _start(self, steps: Steps) -> None:
+        self._task = Task(self._tasks, f"fence={self._target.name}", steps)
+        self._task.resume()
+
+    def cancel(self) -> None:
+        """Stop trying to fence the node."""
+        self._task.cancel()
+        self._report("" if self.has_succeeded else "the membership has changed meanwhile")
+
+    def _report(self, problem: str) -> None:
+        callbacks, self.on_done = self.on_done, []
+        for callback in callbacks:
+            callback(problem)
+
+    def _fence_lost_node(self, delay: float) -> Steps:
+        log, name = self._context.log, self._target.name
+        if delay:
+            race = f"if {name} is alive, it fences this node first"
+            self.progress = f"fence_delay before fencing {name}: {race}"
+            log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
+            yield Sleep(delay)
+        pause = RETRY_MIN
+        log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when fencing succeeds")
+        self.progress = f"fencing of {name}"
+        while problem := (yield from self._try_levels()):
+            self.progress = f"fencing of {name}, which has failed so far: {problem}"
+            until = "fencing succeeds" if self._config.is_required else "its lease expires"
+            text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; takeover follows when"
+            log(LOG_ERR, f"{text} {until}. If {name} is powered off, run: aisctl node confirm-off {name}")
+            yield Notify(partial(self._report, problem))
+            yield Sleep(pause)
+            pause = min(2 * pause, RETRY_MAX)
+        yield from self._finish(is_proof=True)
+
+    def _fence_on_request(self, reason: str) -> Steps:
+        context, (nodeid, name) = self._context, self._target
+        context.log(LOG_NOTICE, f"Fencing {name} on request: {reason}")
+        was_member = nodeid in context.members
+        problem = yield from self._try_levels()
+        if not problem and was_member and self._is_powered_off:
+            # A proof is about an absent node. The node stays off until the ring has noticed that.
+            deadline = context.now + LEAVE_TIMEOUT_LEASES * configured_lease(context)
+            while (nodeid in context.members or not self._may_run()) and context.now < deadline:
+                yield Sleep(POLL_INTERVAL)
+            if nodeid in context.members:
+                problem = "the device reports success, but the node is still a member. Check its options"
+        if problem:
+            context.log(LOG_ERR, f"Fencing {name} failed: {problem}")
+            yield Notify(partial(self._report, problem))
+        else:  # a member that has only lost its storage unfences itself again
+            yield from self._finish(is_proof=self._is_powered_off or not was_member)
+
+    def _finish(self, *, is_proof: bool) -> Steps:
+        log, (nodeid, name) = self._context.log, self._target
+        self.progress, self.has_succeeded = "", True
+        log(LOG_NOTICE, f"Fenced {name}")
+        if is_proof:
+            yield Notify(partial(self._on_fenced, nodeid, self._is_powered_off))
+        yield Notify(partial(self._report, ""))
+        for device in self._switched_off.values():
+            if problem := problem_of(device, (yield from act(device, "on"))):
+                log(LOG_NOTICE, f"Could not power {name} on again after fencing: {problem}")
+
+    def _try_levels(self) -> Steps:
+        """Make one attempt. Return why the node cannot be assumed to be fenced, or an empty string."""
+        name, problems = self._target.name, []
+        try:
+            levels = self._config.levels(self._target)
+        except ValueError as error:
+            return f"the fence settings are invalid: {error}"
+        for number, level in enumerate(levels, start=1):
+            if all(device.is_heuristic for device in level):
+                problem = f"{level[0].label} fences nothing; join it to a device with + in fence_levels"
+            elif self._must_power_off and not _cuts_power(level):
+                problem = "it only cuts off storage, which leaves a member in the cluster"
+            elif not (problem := (yield from self._try_level(level))):
+                self._is_powered_off = _cuts_power(level)
+                return ""
+            problems.append(problem)
+            if number < len(levels):
+                text = f"Fence level {number} of {name} failed: {problem}. Trying the next level"
+                self._context.log(LOG_WARNING, text)
+        return "; ".join(problems) or f"node {name} has no fence device in corosync.conf"
+
+    def _try_level(self, level: Level) -> Steps:
+        for device in level:
+            # Two power supplies that are rebooted one after the other never leave the node without power.
+            action = "reboot" if device.reboots and not device.has_status and len(level) == 1 else "off"
+            # Without a term, the node may be in the ring that is forming.
+            if problem := problem_of(device, (yield from act(device, action, self._may_run))):
+                return problem
+            if device.reboots and action == "off":
+                self._switched_off[device.name] = device
+            if device.has_status and (problem := (yield from self._verify(device))):
+                return problem
+        return ""
+
+    def _verify(self, device: Device) -> Steps:
+        deadline = self._context.now + STATUS_TIMEOUT  # some agents report success before the power is off
+        while problem := problem_of(device, (yield from act(device, "status")), IS_OFF):
+            if self._context.now >= deadline:
+                break
+            yield Sleep(STATUS_POLL_INTERVAL)
+        return problem
+
+
+class PowerQuery:
+    """Asks a node's devices whether it is powered off, and switches nothing.
+
+    The node is off if all devices of one level say so. The levels are asked at the same time, because a
+    management board that has lost its power takes long to fail.
+    """
+
+    def __init__(self, tasks: Tasks, levels: list[Level], on_answer: Callable[[bool], None]) -> None:
+        self._on_answer = on_answer
+        self._open = len(levels)
+        self._tasks = [Task(tasks, f"fence={level[0].node}", self._ask(level)) for level in levels]
+        for task in self._tasks:
+            task.resume()
+
+    def cancel(self) -> None:
+        """Drop the answer, if it has not been given yet."""
+        for task in self._tasks:
+            task.cancel()
+
+    def _ask(self, level: Level) -> Steps:
+        for device in level:
+            if not has_status((yield from act(device, "status")), IS_OFF):
+                self._open -= 1
+                if not self._open:
+                    yield Notify(partial(self._on_answer, False))
+                return
+        yield Notify(self._on_off)
+
+    def _on_off(self) -> None:
+        self.cancel()
+        self._on_answer(True)
+
+
+class Fencing:
+    """The fence operations that this node is running. `on_fenced` gets a node, and whether it is off."""
+
+    def __init__(
+        self, context: Context, may_run: Callable[[], bool], on_fenced: Callable[[int, bool], None]
+    ) -> None:
+        self.config = FenceConfig(context)
+        self.tasks = Tasks(context)
+        self._hooks = Hooks(may_run, on_fenced)
+        self._fences: dict[int, Fence] = {}
+
+    def progress(self, nodeid: int) -> str:
+        """Return what the fencing of a node is waiting for, or "" if this node is not fencing it."""
+        return self._fences[nodeid].progress if nodeid in self._fences else ""
+
+    def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float]) -> None:
+        """Fence the lost nodes in `names`, and cancel the unfinished operations for all other lost nodes."""
+        for nodeid in self._fences.keys() - names.keys():
+            if nodeid in self._fences and not self._fences[nodeid].is_requested:
+                self.cancel(nodeid)
+        for nodeid, name in names.items() if self.config.is_configured else ():
+            if not self._is_fencing(nodeid):
+                self._new_fence(Target(nodeid, name)).start(delay(nodeid))
+
+    def request(
+        self,
+        nodeid: int,
+        name: str,
+        reason: str,
+        on_done: Callable[[str], None],
+        *,
+        must_power_off: bool = False,
+    ) -> None:
+        """Make one attempt to fence another node, which may be a member, or join the attempt in flight.
+
+        `on_done` gets the reason of a failure, or an empty string. It may be called before this returns. The
+        ledger gets its proof when a member that was powered off has left the ring. A member whose level only
+        cuts off storage stays in the ring, stops its services when it notices, and unfences itself.
+        `must_power_off` skips such levels.
+        """
+        if self._is_fencing(nodeid):
+            self._fences[nodeid].on_done.append(on_done)
+            return
+        fence = self._new_fence(Target(nodeid, name))
+        fence.on_done += [partial(self._on_request_done, nodeid, fence), on_done]
+        fence.start_requested(reason, must_power_off=must_power_off)
+
+    def _on_request_done(self, nodeid: int, fence: Fence, problem: str) -> None:
+        if problem and self._fences.get(nodeid) is fence:
+            del self._fences[nodeid]
+
+    def ask_is_off(self, nodeid: int, name: str, on_answer: Callable[[bool], None]) -> PowerQuery | None:
+        """Ask whether a node is powered off, without switching anything and without needing a term.
+
+        Return None, and never call `on_answer`, if no level consists of power switches with a status. The
+        answer is False if a device fails. It is no proof for the ledger unless the caller makes it one.
+        """
+        try:
+            levels = self.config.levels(Target(nodeid, name))
+        except ValueError:
+            return None
+        levels = [level for level in levels if all(one.has_status and one.cuts_power for one in level)]
+        return PowerQuery(self.tasks, levels, on_answer) if levels else None
+
+    def _is_fencing(self, nodeid: int) -> bool:
+        return nodeid in self._fences and not self._fences[nodeid].has_succeeded
+
+    def _new_fence(self, target: Target) -> Fence:
+        if target.nodeid in self._fences:  # it has succeeded, and must not power the node on any more
+            self._fences[target.nodeid].cancel()
+        fence = self._fences[target.nodeid] = Fence(self.tasks, target, self._hooks)
+        return fence
+
+    def cancel(self, nodeid: int) -> None:
+        """Stop fencing a node. An operation that has succeeded may still power the node on again."""
+        if self._is_fencing(nodeid):
+            self._fences.pop(nodeid).cancel()
+
+    def cancel_all(self) -> None:
+        """Stop all unfinished operations, so that their results are not used as proof."""
+        for nodeid in list(self._fences):
+            self.cancel(nodeid)
+
+    def on_guard_event(self, event: ProgramEvent) -> None:
+        """Pass on the result of a command."""
+        self.tasks.on_guard_event(event)

@@ -1,0 +1,117 @@
+"""The store's requests, answers and journal entries decode to what was encoded, and bad ones are refused."""
+
+import random
+import struct
+from unittest.mock import Mock
+
+import pytest
+
+from aisexec.services.base.service import Client
+from aisexec.services.data.kv import answers
+from aisexec.services.data.kv.engine import KeyValueSocket
+from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.durable.owner import IncompleteError
+from aisexec_ipc import kv
+from aisexec_ipc.kv import Answer, Entry, Error, Event, Header
+from aisexec_ipc.kv_codec import CALL, Assembler, Reader, pack_call, pack_request
+
+COMPARE = kv.Compare(b"k", kv.Target.VALUE, kv.Relation.LESS, -1, b"v", b"z")
+REQUESTS = [
+    kv.Txn((COMPARE,), (kv.Put(b"k", b"v", -3, True), kv.Txn()), (kv.Range(b"a", b"b", 1), kv.Delete(b"d"))),
+    kv.Watch(b"a", b"b", 5, True), kv.Grant(5, 6), kv.TimeToLive(6, True), kv.Status(), kv.Cancel(2**63),
+]  # fmt: skip
+ENTRY = Entry(b"k", b"v", 2, 3, 2, -1)
+HEADER = Header(1, 2, 3, 4)
+
+
+@pytest.mark.parametrize("request_", REQUESTS)
+def test_request_survives_encoding(request_):
+    decoded = Reader(pack_request(request_)).request()
+    assert (type(decoded), decoded) == (type(request_), request_)
+
+
+def connected():
+    """Return a context, and the list to which it adds each client's complete answers."""
+    context, received, assemblers = Mock(nodeid=1), [], {}
+
+    def event(client, *parts):
+        if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):
+            received.append((client, answer))
+
+    context.event = event
+    return context, received
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        kv.Branch(True, (kv.Found(3, 9, (ENTRY,)), kv.Branch(False, ()))),
+        kv.Changes((Event(ENTRY, None), Event(ENTRY, ENTRY))),
+        kv.Lease(1, -1, 5, (b"a", b"")), kv.Leases((1, -2)), kv.Size(1, 2, 3, 4, 5), kv.Done(),
+        kv.Failure(Error.COMPACTED, 7),
+    ],
+)  # fmt: skip
+def test_answer_survives_encoding(result):
+    context, received = connected()
+    answers.Answers(context).send(1, Answer(9, HEADER, result))
+    assert received == [(1, (9, HEADER, result))]
+    assert type(received[0][1].result) is type(result)
+
+
+def test_long_answer_is_spread_over_turns_and_lets_other_clients_pass():
+    context, received = connected()
+    sender, long = answers.Answers(context), kv.Found(3, 4, (ENTRY._replace(value=bytes(900_000)),) * 4)
+    for client, result in (1, long), (1, kv.Done()), (2, kv.Done()):
+        sender.send(client, Answer(9, HEADER, result))
+    turns = 0
+    while len(received) < 3:
+        turns += 1
+        context.call_later.call_args.args[1]()
+    assert [(client, answer.result) for client, answer in received] == [(2, ()), (1, long), (1, ())]
+    assert turns >= 3_600_000 // answers.TURN_BYTES
+
+
+def test_any_request_is_answered_or_ends_its_connection():
+    context, received = connected()
+    handle, draw = KeyValueSocket(context).requests()[0].handler, random.Random(1)
+    for _ in range(3000):
+        message = bytearray(pack_call(1, draw.choice(REQUESTS)))
+        message[draw.randrange(CALL.size, len(message))] = draw.choice((0, 1, 4, 255))
+        handle(Client(1, 1, 0, 0), bytes(message[: draw.choice((None, None, CALL.size + 1, -1))]))
+    assert len(received) + context.close.call_count == 3000
+    assert min(len(received), context.close.call_count) > 100
+
+
+def test_deeply_nested_transaction_is_refused_without_recursion():
+    context, received = connected()
+    body = struct.pack("<BIII", 4, 0, 1, 0) * 50_000
+    KeyValueSocket(context).requests()[0].handler(Client(1, 1, 0, 0), CALL.pack(0, 24 + len(body), 1) + body)
+    assert received[0][1].result.error is Error.TOO_MANY_OPERATIONS
+
+
+FORMAT_1 = {
+    b"kv/h": bytes.fromhex(
+        "01000000 0500000000000000 0900000000000000 0c00000000000000 6400000000000000 0a00000000000000"
+    ),
+    b"kv/l\7\0\0\0\0\0\0\0": bytes.fromhex("0700000000000000 1e00000000000000"),
+    b"kv/kleader": bytes.fromhex(
+        "06000000 05000000 0200000000000000 0900000000000000 0300000000000000 0700000000000000"
+    )
+    + b"leaderalpha",
+}
+
+
+def test_journal_entries_of_format_1_open():
+    persistence = Persistence(Mock())
+    persistence.load(FORMAT_1)
+    store = persistence.store
+    assert (store.cluster, store.revision, store.stamp) == (5, 9, (12, 100, 10))
+    assert store.read(b"leader", b"") == [Entry(b"leader", b"alpha", 2, 9, 3, 7)]
+    assert (store.leases[7].ttl, store.leases[7].keys) == (30, {b"leader"})
+    assert {key: persistence.value_of(key) for key in FORMAT_1} == FORMAT_1
+
+
+@pytest.mark.parametrize("key", FORMAT_1)
+def test_damaged_journal_entry_makes_the_copy_incomplete(key):
+    with pytest.raises(IncompleteError):
+        Persistence(Mock()).load({**FORMAT_1, key: FORMAT_1[key][:-1]})

@@ -1,0 +1,218 @@
+"""Client calls to the lock service of a single node."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from aisexec.services.base.deadlines import STALE_MAX
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.service import Client
+from aisexec.services.data.lck.engine import Lck
+from aisexec.services.data.lck.limits import LCK_CALLS_MAX
+from aisexec.services.ledger.engine import NoLedger
+from aisexec.totem.types import Configuration, RingId
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest, LckStatus
+from aisexec_ipc.layouts.sa import pack_name
+from tests.unit.services.support import StageContext
+
+SECOND = 10**9
+
+
+class Node:
+    """A lock service in a ring of one, which delivers its own multicasts on demand."""
+
+    def __init__(self, ledger=NoLedger) -> None:
+        self.context = StageContext()
+        self.context.now = 1.0
+        self.context.room = 1_000_000
+        self.ledger = ledger(self.context)
+        self.lck = Lck(self.context, self.ledger)
+        self.handlers = self.lck.requests()
+        self.lck.start()
+        ring = RingId(1, 4)
+        self.lck.on_configuration(Configuration(False, (1,), (), (), ring))
+        self.lck.sync_init((1,), (1,), ring)
+        while not self.lck.sync_process():
+            self.deliver()
+        self.deliver()
+        self.lck.sync_activate()
+        self.lck.on_synchronised()
+        self.deliver()
+
+    def deliver(self) -> None:
+        while self.context.sent:
+            message = self.context.sent.pop(0)
+            self.lck.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(1, message)
+
+    def pass_time(self, seconds: float) -> None:
+        self.context.pass_time(seconds)
+        self.deliver()
+
+
+class LockClient:
+    """A client with resource 1 open."""
+
+    def __init__(self, node: Node, number: int, resource: bytes = b"r") -> None:
+        self.node = node
+        self.client = Client(number, 1000, 0, 0)
+        node.lck.on_connected(self.client)
+        self.call(lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN, 1, 1, pack_name(resource))
+
+    def send(self, layout: Layout[Any], call: LckRequest, *values: Any) -> None:
+        request = layout.pack(layout.cls(call, layout.size, *values))
+        self.node.handlers[REQUEST_HEADER.unpack(request).id].handler(self.client, request)
+
+    def call(self, layout: Layout[Any], call: LckRequest, *values: Any) -> bytes:
+        self.send(layout, call, *values)
+        self.node.deliver()
+        client, answer = self.node.context.answers.pop()
+        assert client == self.client.id
+        return answer
+
+    def lock(self, number: int, timeout: int = SECOND) -> lck.LckLockResponse:
+        how = (1, number, 1 + self.client.id, 0, timeout, LckMode.EXCLUSIVE, 0)
+        return lck.LCK_LOCK_RESPONSE.unpack(self.call(lck.LCK_LOCK_REQUEST, LckRequest.LOCK, *how))
+
+
+def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:
+    node = Node()
+    one, other = LockClient(node, 1), LockClient(node, 2)
+    assert one.lock(1).status == LckStatus.GRANTED
+    for number in range(LCK_CALLS_MAX):
+        assert other.lock(number).ticket
+        node.pass_time(1.1)
+    refused = other.lock(LCK_CALLS_MAX)
+    assert (refused.error, refused.status) == (CsError.NO_RESOURCES, LckStatus.NO_MORE)
+    node.lck.on_disconnected(other.client)
+    node.deliver()
+    assert not node.lck._requests._pending
+    assert not len(node.lck._requests._tickets)
+
+
+def test_granted_requests_leave_no_timeouts_behind() -> None:
+    node = Node()
+    clients = [LockClient(node, number, b"r%d" % number) for number in (1, 2)]
+    for _ in range(STALE_MAX):
+        for client in clients:
+            assert client.lock(1, timeout=2**63 - 1).status == LckStatus.GRANTED
+            client.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+    assert len(node.lck._requests._timeouts._heap) < 1.5 * STALE_MAX
+
+
+def ask(program: LockClient, number: int, call: LckRequest = LckRequest.LOCK) -> None:
+    """Request a lock without delivering the resulting multicast."""
+    how = (1, number, 1 + program.client.id, 0, 1000 * SECOND, LckMode.EXCLUSIVE, 0)
+    program.send(lck.LCK_LOCK_REQUEST, call, *how)
+
+
+def outcomes(node: Node) -> list[tuple[int, int]]:
+    """Return and clear the (client, status) pairs of all lock responses and grant notifications."""
+    context = node.context
+    answers = [(client, lck.LCK_LOCK_RESPONSE.unpack(answer).status) for client, answer in context.answers]
+    notices = [
+        (client, lck.LCK_GRANTED_NOTICE.unpack(event).status)
+        for client, event in context.events
+        if RESPONSE_HEADER.unpack(event).id == LckNotice.GRANTED
+    ]
+    context.answers.clear()
+    context.events.clear()
+    return answers + notices
+
+
+def test_request_cancelled_in_flight_leaves_no_holder() -> None:
+    node = Node()
+    program = LockClient(node, 1)
+    ask(program, 1, LckRequest.LOCK_ASYNC)
+    program.send(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+    node.context.answers.clear()
+    node.deliver()
+    assert outcomes(node) == [(1, LckStatus.NOT_QUEUED)]
+    assert not node.lck._requests.has_holders
+    assert not node.lck.table.locks
+
+
+class PausedNode(Node):
+    """A node that was paused for a minute and then processes a grant from before the pause."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.first, self.second = LockClient(self, 1), LockClient(self, 2)
+        self.first.lock(1)
+        ask(self.second, 1)
+        self.deliver()
+        self.context.answers.clear()
+        self.first.send(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+        self.context.answers.clear()
+        self.context.away_since = self.context.now
+        self.context.now += 60
+        self.deliver()
+
+
+def claim(program: LockClient) -> None:
+    (ticket,) = program.node.lck._requests._tickets.made_by(program.client.id)
+    program.send(lck.LCK_WAIT_REQUEST, LckRequest.WAIT, ticket)
+
+
+def test_stale_grant_is_withheld_until_the_lease_is_renewed() -> None:
+    node = PausedNode()
+    assert not node.lck._requests.holders
+    node.context.away_since = None
+    claim(node.second)
+    node.pass_time(0.1)
+    assert outcomes(node) == [(2, LckStatus.GRANTED)], "nobody has got it meanwhile"
+
+
+def test_withheld_grant_that_was_dropped_is_requested_again() -> None:
+    node = PausedNode()
+    (key,) = node.lck.table.locks
+    node.lck.table.unlock(key, 0)  # as if the other nodes had released it
+    node.context.away_since = None
+    claim(node.second)
+    node.pass_time(0.1)
+    assert outcomes(node) == [(2, LckStatus.GRANTED)]
+
+
+class TestLeaving:
+    """Clean shutdown of a node whose clients use locks."""
+
+    def test_locks_are_handed_over_after_holders_release_them(self) -> None:
+        node = Node()
+        holder, other = LockClient(node, 1), LockClient(node, 2)
+        holder.lock(1)
+        ask(other, 1)
+        node.deliver()
+        node.context.answers.clear()
+        assert node.lck.on_leaving()
+        node.deliver()
+        assert [(client, RESPONSE_HEADER.unpack(event).id) for client, event in node.context.events] == [
+            (1, LckNotice.LOST)
+        ]
+        node.pass_time(0.5)
+        assert node.lck.is_stopping_processes
+        assert node.lck.table.locks, "nobody else gets it yet"
+        holder.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+        assert not node.lck.table.locks, "the local waiter must not get the lock"
+        node.pass_time(0.1)
+        assert not node.lck.is_stopping_processes
+        assert not node.lck.table.opens
+
+    def test_unresponsive_holder_is_awaited_while_processes_are_being_stopped(self) -> None:
+        node = Node()
+        LockClient(node, 1).lock(1)
+        node.lck.on_leaving()
+        node.context.others_are_stopping_processes = True
+        node.pass_time(20)
+        assert node.lck.table.locks, "another service is still stopping processes"
+        node.context.others_are_stopping_processes = False
+        node.pass_time(0.1)
+        assert not node.lck.table.locks
+
+    def test_new_requests_are_refused(self) -> None:
+        node = Node()
+        program = LockClient(node, 1)
+        node.lck.on_leaving()
+        assert program.lock(1).error == CsError.TRY_AGAIN

@@ -1,0 +1,94 @@
+"""The journal always matches the durable queues, whatever happens to them."""
+
+import random
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec.services.base.serials import Key
+from aisexec.services.data.msg.items import MSG_STORED, MsgStored
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.records import load_queues
+from aisexec.services.data.msg.table import Table
+from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOpenFlag
+
+
+class Service:
+    """A writable durable service whose journal is a dictionary."""
+
+    is_writable, stored, position = True, 0, 0
+
+    def __init__(self):
+        self.entries, self.journal = {}, self
+
+    def join(self, owner):
+        pass
+
+    def changed(self):
+        self.position += 1
+
+    def put(self, key, value):
+        self.entries[key] = bytes(value)
+
+    def delete(self, key):
+        del self.entries[key]
+
+
+def stored(serial):
+    data = b"message %d" % serial
+    return MSG_STORED.pack(MsgStored(0, 0, serial, 1, MsgMessage(0, 0, len(data), 0, 0), 0)) + data
+
+
+def content(queue):
+    return queue.name, queue.flags, [list(area.messages) for area in queue.areas]
+
+
+def new_queue(table, name, serial):
+    attributes = MsgAttributes((100_000,) * PRIORITIES, 10**9, 1)
+    queue = table.open(name, Key(1, serial), attributes, MsgOpenFlag.CREATE, 1, 1)[1]
+    queue.durable = True
+    return queue
+
+
+def imitate_merge(draw, table):
+    """Imitate a merge: remove some messages, insert others, and renumber the positions."""
+    for queue in table.queues.values():
+        for area in queue.areas:
+            kept = [item for item in area.messages if draw.random() < 0.8]
+            for _ in range(draw.choice((0, 0, 1, 3))):
+                kept.insert(draw.randint(0, len(kept)), stored(draw.getrandbits(40)))
+            area.messages, area.first = type(area.messages)(kept), 0
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_journal_matches_the_queues_after_random_changes(seed):
+    draw, table, service = random.Random(seed), Table(), Service()
+    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    queues = [new_queue(table, name, serial) for serial, name in enumerate((b"a", b"b"), 1)]
+    for queue in queues:
+        persistence.changed(queue)
+    for serial in range(10, 200):
+        queue = draw.choice(queues)
+        if queue.key not in table.queues:
+            continue
+        what = draw.random()
+        if what < 0.6:
+            table.add(queue, Key(1, serial), draw.randrange(PRIORITIES), stored(serial), 10)
+        elif what < 0.9:
+            table.take(queue, tuple(area.first + draw.randint(0, len(area.messages)) for area in queue.areas))
+        elif what < 0.98:
+            imitate_merge(draw, table)
+            persistence.stop()
+            for _ in persistence.compare():
+                pass
+        elif queue is queues[1]:
+            table.unlink(queue)
+            table.close(queue.opener.key, 1, 1.0) if queue.opener else None
+        persistence.changed(queue)
+        there = {one.key: content(one) for one in table.queues.values() if one.linked}
+        assert {one.key: content(one) for one, _ in load_queues(service.entries)} == there
+        assert all(persistence.value_of(key) == value for key, value in service.entries.items())
+    again = Persistence(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
+    again.load(service.entries)
+    assert {one.key: content(one) for one in restored.queues.values()} == there
+    assert all(again.value_of(key) == value for key, value in service.entries.items())

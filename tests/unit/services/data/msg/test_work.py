@@ -1,0 +1,215 @@
+"""Work queues on in-memory rings: holds across membership changes, the journal, and a million jobs."""
+
+import random
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.serials import Key
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.records import load_queues
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work import messages as m
+from aisexec.services.data.msg.work.holds import Holds
+from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg_work as work
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
+from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
+from aisexec_ipc.layouts.sa import pack_name
+from tests.unit.services.data.msg.support import SECOND, FakeClient, Node, Ring, pack, split
+from tests.unit.services.data.msg.test_persistence import Service, content
+
+
+class Worker(FakeClient):
+    """A client that has opened the work queue `q`."""
+
+    def __init__(self, node, *, prefetch=1, most=0, size=0):
+        super().__init__(node)
+        names = pack_name(b"q"), pack_name(b"dead" if most else b"")
+        self._open = pack(
+            work.WORK_OPEN_REQUEST, WorkRequest.OPEN, 1, size, 30 * SECOND, most, prefetch, 0, *names
+        )
+        self.opened = self.declare()
+        if self.opened == CsError.TRY_AGAIN:  # the first use in a ring starts the hellos
+            self.opened = self.declare()
+
+    def declare(self):
+        assert self.error(self._open) == CsError.OK
+        return self.result().error
+
+    def result(self):
+        return work.WORK_NOTICE.unpack(self.notices(WorkNotice.RESULT)[-1])
+
+    def ask(self, request, number=0, body=b""):
+        self.node.context.events[:] = [one for one in self.node.context.events if one[0] != self.client.id]
+        self.send(pack(work.WORK_CALL_REQUEST, request, 1, number, tail=body))
+        self.node.ring.run()
+
+    def push(self, *jobs):
+        self.ask(WorkRequest.PUT, len(jobs), work.pack_batch(jobs))
+        return self.result().error
+
+    def jobs(self):
+        """Return the tag, data and deliveries of the jobs received since the last request."""
+        found = (job for notice in self.notices(WorkNotice.JOBS) for job in work.unpack_jobs(notice))
+        return [(tag, data, deliveries) for tag, _, _, deliveries, data in found]
+
+    def take(self):
+        self.ask(WorkRequest.WANT)
+        return self.jobs()
+
+    def settle(self, jobs, outcome=WorkOutcome.DONE):
+        """Return the number of jobs that the worker no longer held."""
+        self.ask(WorkRequest.SETTLE, outcome, work.pack_tags([job[0] for job in jobs]))
+        return self.result().number
+
+
+def cluster(count):
+    nodes = [Node(nodeid) for nodeid in range(1, count + 1)]
+    return nodes, Ring(*nodes)
+
+
+def test_hold_outlasts_a_ring_change_but_not_its_node():
+    nodes, _ = cluster(3)
+    stays, leaves, waits = Worker(nodes[0]), Worker(nodes[2]), Worker(nodes[1], prefetch=5)
+    assert stays.push(b"a", b"b") == CsError.OK
+    kept, lost = stays.take(), leaves.take()
+    assert waits.take() == []
+    split(nodes, (1, 2))
+    assert [job[1:] for job in waits.jobs()] == [(b"b", 2)]
+    ring = Ring(*nodes, Node(4))
+    assert leaves.notices(WorkNotice.LOST)
+    assert (leaves.settle(lost), stays.settle(kept)) == (1, 0)
+    assert ring.agree()
+    assert [node.waiting() for node in ring.nodes] == [[b"b"]] * 4
+
+
+def test_prefetch_limits_a_worker_until_its_jobs_time_out():
+    (node,), ring = cluster(1)
+    worker = Worker(node, prefetch=2)
+    worker.push(b"a", b"b", b"c")
+    assert len(worker.take()) == 2
+    assert worker.take() == []
+    ring.pass_time(29)
+    assert worker.jobs() == []
+    ring.pass_time(2)
+    assert [job[1:] for job in worker.jobs()] == [(b"a", 2), (b"b", 2)]
+    assert node.msg.counters()["read"] == 4
+
+
+def test_job_stays_in_its_queue_while_the_dead_letter_queue_is_full():
+    (node,), _ = cluster(1)
+    worker = Worker(node, most=1, size=4)
+    for data in (b"1111", b"2222"):
+        assert worker.push(data) == CsError.OK
+        worker.settle(worker.take(), WorkOutcome.REJECTED)
+    assert (node.waiting(b"dead"), node.waiting()) == ([b"1111"], [b"2222"])
+    worker.about(MsgRequest.PURGE, b"dead")
+    assert worker.take()[0][1:] == (b"2222", 2)
+    worker.exit()
+    assert (node.waiting(b"dead"), node.waiting()) == ([b"2222"], [])
+    assert not node.msg.work.holds.lines
+
+
+@pytest.mark.parametrize("call", [MsgRequest.PURGE, MsgRequest.QUEUE_UNLINK])
+def test_ack_of_a_deleted_job_removes_no_other(call):
+    (node,), _ = cluster(1)
+    worker = Worker(node)
+    worker.push(b"old")
+    held = worker.take()
+    worker.about(call)
+    other = Worker(node)
+    other.push(b"new")
+    assert worker.settle(held) == 1
+    assert other.take()[0][1:] == (b"new", 1)
+
+
+def test_only_hellos_are_sent_while_a_member_does_not_know_work_queues():
+    nodes, ring = cluster(2)
+    seen = []
+    for function in m.Function:
+        nodes[1].handlers[function] = nodes[1].handlers[function]._replace(
+            handler=lambda *_, function=function: seen.append(function)
+        )
+    assert Worker(nodes[0]).opened == CsError.TRY_AGAIN
+    assert seen == [m.Function.HELLO]
+    assert ring.agree()
+
+
+WORKER = m.Worker(Key(2, 9), b"q", 3, b"dead")
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        m.Hello(m.Version(4, 7), WORKER, [b"i" * 12]),
+        m.Hello(m.Version(4, 7), None, []),
+        m.Declare(9, 5, b"q", b"dead", 100, True),
+        m.Put(9, 5, b"q", (2, 0), work.pack_batch([b"hi", b""])),
+        m.Want(WORKER, 5),
+        m.Settle(6, WORKER, WorkOutcome.REJECTED, [(b"i" * 12, 2)]),
+    ],
+)
+def test_messages_decode_whole_and_not_truncated(message):
+    packed = m.pack(8, message)
+    function = m.Function(EXEC_HEADER.unpack(packed).id & 0xFFFF)
+    assert m.unpack(function, packed) == (8, message)
+    with pytest.raises(AnomalyError):
+        m.unpack(function, packed[:-1])
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
+    draw, table, service = random.Random(seed), Table(), Service()
+    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    queue = table.declare(b"q", Key(1, 1), MsgAttributes((0, 0, 10**6, 0), 0, 1 | 1 << 16), 1)
+    queue.durable = True
+    holds, held, unfinished = Holds(table, persistence.changed), [], set()
+    for serial in range(10, 200):
+        size = draw.randrange(9)
+        (job,) = stored_jobs(Key(1, serial), 0, [size], work.pack_batch([bytes(size)]))
+        table.add(queue, Key(1, serial), PRIORITY, job, size)
+        unfinished.add(job[IDENT])
+        service.journal = None if draw.random() < 0.2 else service  # writing pauses now and then
+        holds.want(WORKER, draw.randint(1, 3))
+        held += [job[IDENT] for _, jobs in holds.grant(queue) for job in jobs]
+        assert len(set(held)) == len(held)
+        if draw.random() < 0.8:
+            ident, outcome = held.pop(draw.randrange(len(held))), draw.choice(list(WorkOutcome))
+            assert holds.settle(m.Settle(1, WORKER, outcome, [(ident, serial)])) == 0
+            unfinished -= {ident} if outcome is WorkOutcome.DONE else set()
+        persistence.changed(queue)
+        assert sorted(job[IDENT] for job in queue.areas[PRIORITY].messages) == sorted(unfinished)
+        if service.journal is not None:
+            assert [content(one) for one, _ in load_queues(service.entries)] == [content(queue)]
+            assert all(persistence.value_of(key) == value for key, value in service.entries.items())
+
+
+def test_a_million_jobs_stay_within_the_size_and_cost_no_more_each():
+    (node,), _ = cluster(1)
+    batch = [b"8 bytes."] * 250
+    worker, slow = Worker(node, prefetch=250, size=8_000_000), Worker(node)
+
+    def cost():
+        """Return the least CPU time for a batch, which other load on the machine hardly affects."""
+        times = []
+        for _ in range(20):
+            begin = time.thread_time()
+            assert worker.settle(worker.take()) == 0
+            assert worker.push(*batch) == CsError.OK
+            times.append(time.thread_time() - begin)
+        return min(times)
+
+    for _ in range(4):
+        worker.push(*batch)
+    assert slow.take()  # an unacknowledged job at the front must not keep the space of later ones
+    short = cost()
+    while worker.push(*batch) == CsError.OK:
+        pass
+    assert worker.push(b"x") == CsError.QUEUE_FULL
+    assert cost() < 5 * short
+    assert (node.msg.table.messages, node.msg.table.bytes) == (1_000_000, 8_000_000)

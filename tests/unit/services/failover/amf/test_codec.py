@@ -1,0 +1,198 @@
+"""AMF's encodings, compared with bytes that the encoder of release 1.3.4 produced."""
+
+from typing import get_args
+
+import pytest
+
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.failover.amf.codec import (
+    AMF_OP,
+    Function,
+    decode,
+    decode_stamp,
+    encode,
+    pack_entry,
+    restore,
+    snapshot,
+    unpack_entries,
+)
+from aisexec.services.failover.amf.messages import (
+    AdminCommand,
+    AdminState,
+    AgentNotified,
+    AmfMessage,
+    AssignmentDone,
+    ComponentPresence,
+    Continue,
+    DaemonRestarting,
+    EnterPhase,
+    EntryKind,
+    ErrorCleared,
+    ErrorReported,
+    FailbackDue,
+    Fitness,
+    FitnessReport,
+    Go,
+    Hello,
+    LeaseConfirmed,
+    MismatchIdle,
+    NodeIdle,
+    NodeLeaving,
+    NodeRunning,
+    NotifyAgents,
+    OrphansStopped,
+    RecordStatus,
+    ReleaseNode,
+    ReleaseUnit,
+    ReloadApplied,
+    RenewLease,
+    ReplicaReport,
+    RestoreAttribute,
+    RunningUnit,
+    SetAttribute,
+    Shortfall,
+    StepPending,
+    TroubleReport,
+    UnitFailed,
+    UnitPresence,
+)
+from aisexec.services.failover.amf.names import EntityRef
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity, Operation, Presence
+from tests.harness.failover import described
+
+TIME, DIGEST = 1, 2
+STAMP = "0100000000000000 0200000000000000"
+
+# The bytes are: header, number, detail, unit, instance, padding and payload. STAMP follows the header.
+MESSAGES = [
+    (Go(8, 3),
+     "00001700000000003800000000000000 0800000000000000 03000000 00000000 00000000 00000000"),
+    (ReleaseUnit(8, 5),
+     "02001700000000003800000000000000 0800000000000000 00000000 05000000 00000000 00000000"),
+    (EnterPhase(2),
+     "04001700000000003800000000000000 0000000000000000 02000000 00000000 00000000 00000000"),
+    (ReleaseNode(8, 5),
+     "02001700000000003800000000000000 0800000000000000 05000000 00000000 00000000 00000000"),
+    (Continue(),
+     "08001700000000003800000000000000 0000000000000000 00000000 00000000 00000000 00000000"),
+    (Hello(8),
+     "08001700000000003800000000000000 0100000000000000 01000000 31000000 08000000 00000000"),
+    (Hello(8, unsure=True),
+     "08001700000000003800000000000000 0100000000000000 01000000 33000000 08000000 00000000"),
+    (Hello(8, needs_lease=True, doubts=True),
+     "08001700000000003800000000000000 0100000000000000 01000000 3d000000 08000000 00000000"),
+    (LeaseConfirmed(8, 5, 9),
+     "08001700000000003800000000000000 0800000000000000 02000000 05000000 09000000 00000000"),
+    (MismatchIdle(8),
+     "08001700000000003800000000000000 0800000000000000 03000000 00000000 00000000 00000000"),
+    (ReloadApplied(),
+     "08001700000000003800000000000000 0000000000000000 04000000 00000000 00000000 00000000"),
+    (FailbackDue(3),  # release 1.3.4 decodes this as `Continue`
+     "08001700000000003800000000000000 0000000000000000 05000000 03000000 00000000 00000000"),
+    (FitnessReport(3, Fitness(Shortfall.LINK, 7, "why")),  # release 1.3.4 decodes this as `Continue`
+     "08001700000000003b00000000000000 0700000000000000 10000000 03000000 02000000 00000000 776879"),
+    (TroubleReport(3, "why", has_failed=True),  # release 1.3.4 decodes this as `Continue`
+     "08001700000000003b00000000000000 0100000000000000 28000000 03000000 00000000 00000000 776879"),
+    (NodeIdle(8, "why"),
+     "03001700000000003b00000000000000 0800000000000000 00000000 00000000 00000000 00000000 776879"),
+    (NodeLeaving(8, "why"),
+     "03001700000000003b00000000000000 0800000000000000 01000000 00000000 00000000 00000000 776879"),
+    (NodeRunning(8, (RunningUnit(3, True, False), RunningUnit(4, False, True))),
+     "11001700000000004000000000000000 0800000000000000 01000000 00000000 00000000 00000000 "
+     "0d00000012000000"),
+    (DaemonRestarting(),
+     "12001700000000003800000000000000 0000000000000000 00000000 00000000 00000000 00000000"),
+    (ReplicaReport(7, 2, (RecordStatus(3, 4, is_certain=True, remembers=False),)),
+     "08001700000000004e00000000000000 0700000000000000 18000000 00000000 00000000 00000000"
+     " 0200000000000000 03000000 0400000000000000 01 00"),
+    (RenewLease(7),
+     "01001700000000003800000000000000 0700000000000000 00000000 00000000 00000000 00000000"),
+    (OrphansStopped(4),
+     "0a001700000000003800000000000000 0000000000000000 00000000 00000000 04000000 00000000"),
+    (AssignmentDone(3, 4, 7),
+     "05001700000000003800000000000000 0700000000000000 00000000 03000000 04000000 00000000"),
+    (StepPending(3, 4, 2, stopping=True),
+     "05001700000000003800000000000000 0000000000000000 05000000 03000000 04000000 00000000"),
+    (UnitPresence(3, Presence.RESTARTING, "why"),
+     "06001700000000003b00000000000000 0000000000000000 05000000 03000000 00000000 00000000 776879"),
+    (ComponentPresence(3, 1, registered=True),
+     "06001700000000003800000000000000 0000000000000000 03000000 03000000 02000000 00000000"),
+    (ComponentPresence(3, 0, registered=False),
+     "06001700000000003800000000000000 0000000000000000 01000000 03000000 01000000 00000000"),
+    (UnitFailed(3, 7, "why", auto_repair=True),
+     "07001700000000003b00000000000000 0700000000000000 01000000 03000000 00000000 00000000 776879"),
+    (UnitFailed(3, 7, "why", auto_repair=False, node_failed=True),
+     "07001700000000003b00000000000000 0700000000000000 02000000 03000000 00000000 00000000 776879"),
+    (ErrorReported(3, 1, 2, "why"),
+     "0b001700000000003b00000000000000 0000000000000000 02000000 03000000 01000000 00000000 776879"),
+    (ErrorCleared(3, 1),
+     "0b001700000000003800000000000000 0000000000000000 00000000 03000000 01000000 00000000"),
+    (AdminCommand(Operation.SI_SWAP, EntityRef(Entity.INSTANCE, 4), 5),
+     "09001700000000003800000000000000 0500000000000000 07000000 04000000 06000000 00000000"),
+    (AdminState(b"{}"),
+     "0c001700000000003a00000000000000 0000000000000000 00000000 00000000 00000000 00000000 7b7d"),
+    (SetAttribute(5, "a", True, "b", 7),
+     "0e001700000000003b00000000000000 0700000000000000 01000000 05000000 00000000 00000000 610062"),
+    (RestoreAttribute(5, "a", False, None, 9),
+     "0e001700000000003a00000000000000 0900000000000000 06000000 05000000 00000000 00000000 6100"),
+    (NotifyAgents(3, "promote", after=True, request=7),
+     "0f001700000000003800000000000000 0700000000000000 02000000 03000000 01000000 00000000"),
+    (AgentNotified(3, 7),
+     "10001700000000003800000000000000 0700000000000000 00000000 03000000 00000000 00000000"),
+]  # fmt: skip
+
+SNAPSHOT = bytes.fromhex(
+    "0100000000000000090000000000000000000000000000000000000200000000"
+    "0000000000000000000000000000000001000000000000000000010100000000"
+    "0000000000000000000000000000000002000000000000000000010302000000"
+    "0000000000000000000000000000000000000000000000000000020300000000"
+    "0000000000000000000000000000000001000000000000000300020100000000626164"
+    "0200000000000000000000000000000001000000000000000000090000000000"
+    "0100000000000000060000000000000000000000000000000000030103000000"
+    "0000000000000000000000000000000000000000000000000000040100000000"
+    "0000000000000000000000000000000001000000000000000000040200000000"
+    "0000000000000000000000000000000002000000020000000000050200000000"
+    "0000000000000000000000000000000002000000000000000000070000000000"
+    "0000000000000000000000000000000002000000000000000000080000000000"
+    "00000000000000000600000000000000000000000000000006000a0601000000616374697665"
+    "0000000000000000000000000000000000000000000000000300060000000000776173"
+    "00000000000000000700000000000000010000000000000003000c0100000000610062"
+)
+
+
+def released(text):
+    header, _, rest = text.partition(" ")
+    return bytes.fromhex(header + STAMP + rest)
+
+
+@pytest.mark.parametrize(("message", "text"), MESSAGES, ids=[type(one).__name__ for one, _ in MESSAGES])
+def test_message_round_trips_through_the_released_encoding(message, text):
+    data = released(text)
+    assert encode(message, TIME, DIGEST) == data
+    decoded = decode(Function(AMF_OP.unpack(data).header.id & 0xFFFF), data)
+    assert (type(decoded), decoded) == (type(message), message)
+    assert decode_stamp(data) == (TIME, DIGEST)
+
+
+def test_every_message_type_has_a_released_encoding():
+    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage))
+
+
+@pytest.mark.parametrize("function", [Function.PRESENCE, Function.ADMIN])
+def test_unknown_enum_value_is_an_anomaly(function):
+    with pytest.raises(AnomalyError):
+        decode(function, encode(Go(8, 99), TIME, DIGEST))
+
+
+def test_snapshot_round_trips_through_the_released_encoding():
+    table = Table(described("service web {\n run = x\n}\n", 2))
+    restore(table, unpack_entries(SNAPSHOT))
+    assert {entry.kind for entry in snapshot(table)} == set(EntryKind)
+    assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT
+    assert (table.actives(0), table.unleased, table.maintenance, table.admin_time) == ([0], {2}, {2}, 9)
+
+
+def test_truncated_snapshot_is_an_anomaly():
+    with pytest.raises(AnomalyError):
+        list(unpack_entries(SNAPSHOT[:-1]))

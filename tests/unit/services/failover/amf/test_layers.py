@@ -1,0 +1,54 @@
+"""The direction of imports between AMF's layers."""
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from aisexec.services.failover import amf
+
+ROOT = Path(amf.__file__).parent
+PREFIX = f"{amf.__name__}."
+SOURCES = sorted(ROOT.rglob("*.py"))
+
+BASE = {"model", "names", "limits", "messages"}
+MAY_IMPORT = {
+    "__init__": set(),
+    "model": set(),
+    "limits": set(),
+    "names": {"model"},
+    "messages": {"names"},
+    "table": BASE,
+    "codec": {*BASE, "table"},
+    "drivers": {*BASE, "table"},
+    "runner": {*BASE, "table", "drivers"},
+    "cluster": {*BASE, "table", "codec", "drivers", "runner"},
+    "api": {*BASE, "table", "drivers", "runner", "cluster"},
+    "health": {*BASE, "table", "cluster"},
+    "admin": {*BASE, "table", "cluster", "health"},
+    "engine": {*BASE, "table", "codec", "runner", "cluster", "api", "health", "admin"},
+}
+
+each_source = pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
+
+
+def imported_names(path):
+    """Yield the dotted name of everything that a source file imports, also for type checking only."""
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.ImportFrom):
+            assert not node.level, "relative imports would escape this test"
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+        elif isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+
+
+@each_source
+def test_layer_imports_only_lower_layers(path):
+    layer = path.relative_to(ROOT).parts[0].removesuffix(".py")
+    names = (name.removeprefix(PREFIX) for name in imported_names(path) if name.startswith(PREFIX))
+    assert {name.partition(".")[0] for name in names} <= {layer, *MAY_IMPORT[layer]}
+
+
+@each_source
+def test_no_protocol_hides_a_reference_to_a_higher_layer(path):
+    assert "typing.Protocol" not in set(imported_names(path))

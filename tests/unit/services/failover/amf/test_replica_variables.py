@@ -1,0 +1,52 @@
+"""What PAF needs from the table: persistent scores, and notifications that describe whole transitions."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.config.types.cluster import META
+from aisexec.services.failover.amf.drivers.replicas import notification_variables
+from aisexec.services.failover.amf.messages import NotifyAgents
+from aisexec.services.failover.amf.table.attributes import AttributeKey
+from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.failover.amf.table.updates import put_attribute
+from tests.unit.config.test_amf import cluster
+
+
+@pytest.fixture
+def table(tmp_path):
+    return Table(cluster(tmp_path, "service db {\nagent = ocf:heartbeat:pgsqlms\nstandby = all\n}\n"))
+
+
+def test_persistent_score_counts_unless_a_transient_one_hides_it(table):
+    unit = table.cluster.units[0]
+    table.dirty_groups.clear()
+    put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms", True), "1000", 1, if_newer=False)
+    assert (table.score(unit), list(table.dirty_groups)) == (1000, [0])
+    put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms"), "-1", 2, if_newer=False)
+    assert table.score(unit) is None
+
+
+def test_persistent_score_changes_nothing_while_a_member_would_ignore_it(table):
+    unit, table.all_have_ledger = table.cluster.units[0], False
+    table.dirty_groups.clear()
+    put_attribute(table, AttributeKey(unit.nodeid, "master-db.pgsqlms", True), "1000", 1, if_newer=False)
+    assert (table.score(unit), list(table.dirty_groups)) == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("role", "actor", "operation", "has_failed", "expected"),
+    [
+        (QUIESCED, 0, "demote", False, {"demote": "alpha", "promote": " "}),
+        (ACTIVE, 0, "demote", True, {"demote": "alpha", "promote": "alpha", "master": "alpha"}),
+        (STANDBY, 0, "stop", True, {"stop": "alpha", "start": "alpha", "slave": "alpha beta"}),
+        (STANDBY, 1, "stop", True, {"stop": "beta", "start": " "}),
+        (QUIESCED, 1, "promote", False, {"promote": "beta", "demote": "alpha", "master": "alpha"}),
+    ],
+)
+def test_notification_shows_a_recovery_or_switchover(table, role, actor, operation, has_failed, expected):
+    table.assignments[0] = {0: Assignment(role, 1, done=True), 1: Assignment(STANDBY, 2, done=True)}
+    unit, message = table.cluster.units[0], NotifyAgents(actor, operation, after=False, request=1)
+    found = notification_variables(table, unit, unit.replica, message, has_failed=has_failed)
+    assert {name: found[f"{META}notify_{name}_uname"] for name in expected} == expected
