@@ -50,7 +50,7 @@ WORKERS ?= 5
 parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
 
 demo: bootstrap-demo $(VENV)/.stamp
-	@$(bin)/python -m tools.demo.command
+	@$(bin)/python -m aisexec_tools.demo.command
 
 quick: bootstrap-lint $(VENV)/.stamp $(library)
 	@$(bin)/python -m pytest -q --quick $(call parallel,2)
@@ -89,7 +89,7 @@ SERVICE_SEEDS ?= 4000
 sim: bootstrap-lint $(VENV)/.stamp
 	$(bin)/aisexec-sim --seeds $(SEEDS) --jobs $$(nproc)
 	$(bin)/aisexec-sim --seeds $(SERVICE_SEEDS) --profile services --jobs $$(nproc)
-	$(bin)/python -m aisexec.sim.cluster.large 32 64
+	$(bin)/python -m aisexec_tools.sim.cluster.large 32 64
 
 promises: bootstrap-lint $(VENV)/.stamp
 	@$(bin)/python -m pytest --all $(call parallel,3) tests/sim/test_promises.py tests/sim/test_mutations.py

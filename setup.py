@@ -18,7 +18,7 @@ from pathlib import Path
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-FOLDERS = ("ipc", "aisexec")
+FOLDERS = ("ipc", "aisexec", "tools")
 TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
 NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}

@@ -1,7 +1,7 @@
 """Builds the log line that explains why the membership changed and how long the change took.
 
 The protocol records events here as they happen, and the line is written when the services have synchronised.
-Nothing here affects the protocol. tools/top parses parts of the line.
+Nothing here affects the protocol. tools/monitoring/top parses parts of the line.
 """
 
 from __future__ import annotations

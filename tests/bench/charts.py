@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from aisexec_tools.bench.figures import Spread
 from tests.bench.plan import NODES, OURS, STOCK, Part, points
 from tests.bench.rounds import Measured
 from tests.bench.svg import Chart, Line, document
-from tools.bench.figures import Spread
 
 PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}
 

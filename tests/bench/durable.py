@@ -22,13 +22,13 @@ from pathlib import Path
 from typing import Any
 
 import libais
+from aisexec_tools.bench.figures import BenchError
+from aisexec_tools.lab import Network
 from libais import ckpt
 from tests.bench.ring import CLIENT_NICE
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-from tools.bench.figures import BenchError
-from tools.lab import Network
 
 ETCD, OURS, STORE = "etcd", "aisexec", "store"
 CLIENTS = (1, 16)

@@ -38,7 +38,7 @@ def gateways(cluster):
     """Run a gateway on each node, and yield a function that wraps a command for its clients."""
     with contextlib.ExitStack() as stack:
         for node in cluster.nodes.values():
-            command = [*NICE, sys.executable, "-m", "tools.gateway", "--listen", f"http://127.0.0.1:{PORT}"]
+            command = [*NICE, sys.executable, "-m", "aisexec_tools.gateway", "--listen", f"http://127.0.0.1:{PORT}"]
             process = stack.enter_context(subprocess.Popen(node.host.enter(command), stdout=subprocess.PIPE))
             stack.callback(process.kill)
             assert process.stdout.readline(), "the gateway has ended"

@@ -18,12 +18,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from aisexec_tools.bench.build import AIS_SOURCES, FLAGS, ais_client
+from aisexec_tools.lab import Host, Network
 from tests.bench.ring import CLIENT_NICE
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-from tools.bench.build import AIS_SOURCES, FLAGS, ais_client
-from tools.lab import Host, Network
 
 SIZES = {
     "ckpt": ("1", "1000", "5000", "20000", "200000"),

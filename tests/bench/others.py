@@ -21,6 +21,8 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from aisexec_tools.bench.figures import BenchError
+from aisexec_tools.lab import Host, Network
 from tests.bench import jobs
 from tests.bench.durable import (
     ETCD,
@@ -38,8 +40,6 @@ from tests.bench.durable import (
 from tests.bench.jobs import ANSWER_TIME, NATS_PORT, REDIS_PORT
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
-from tools.bench.figures import BenchError
-from tools.lab import Host, Network
 
 REDIS, NATS = "redis", "nats"
 SENDERS = LOCKERS = (1, 16)

@@ -7,8 +7,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
-from tools.bench.command import SIZES
-from tools.bench.wire import Mode, Senders
+from aisexec_tools.bench.command import SIZES
+from aisexec_tools.bench.wire import Mode, Senders
 
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""

@@ -20,13 +20,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from aisexec_tools.bench.build import CPG_PACKAGES, LIBRARIES, compiled
+from aisexec_tools.lab import Network, command
 from tests.bench.ring import CLIENT_NICE, CLIENTS, SUBNET, make_key, prefer
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
 from tests.harness.wait import wait_until
-from tools.bench.build import CPG_PACKAGES, LIBRARIES, compiled
-from tools.lab import Network, command
 
 KINDS = {"corosync": "s", "aisexec": "a"}
 TOKEN, COEFFICIENT = 3.0, 650

@@ -11,12 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
+from aisexec_tools.bench.figures import Spread
 from tests.bench import durable, others
 from tests.bench.charts import picture
 from tests.bench.plan import BEFORE, NODES, OURS, STOCK, Effort, Part, points
 from tests.bench.rounds import Measured
 from tests.bench.rows import Row, durable_rows, knet_rows, rows, sealed_rows
-from tools.bench.figures import Spread
 
 
 def number(value: float) -> str:

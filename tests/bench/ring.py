@@ -11,18 +11,18 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from aisexec_tools.bench.build import client_command
+from aisexec_tools.bench.executives import TICKS, cpu_seconds
+from aisexec_tools.bench.figures import BenchError, Result
+from aisexec_tools.bench.member import Member
+from aisexec_tools.bench.wire import Mode
+from aisexec_tools.lab import Network, command
 from tests.bench.plan import LINK_BITS, SENDER, STOCK, Point
 from tests.harness import process
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.faults import Faults
 from tests.harness.node import ROOT
-from tools.bench.build import client_command
-from tools.bench.executives import TICKS, cpu_seconds
-from tools.bench.figures import BenchError, Result
-from tools.bench.member import Member
-from tools.bench.wire import Mode
-from tools.lab import Network, command
 
 Figures = dict[str, float]
 

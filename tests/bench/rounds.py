@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from aisexec_tools.bench.figures import BenchError, Spread
+from aisexec_tools.bench.wire import Mode
 from tests.bench import durable, others
 from tests.bench.plan import (
     BEFORE,
@@ -28,8 +30,6 @@ from tests.bench.plan import (
     flood,
 )
 from tests.bench.ring import Figures, Ring
-from tools.bench.figures import BenchError, Spread
-from tools.bench.wire import Mode
 
 ATTEMPTS = 2
 """Number of attempts to form a ring."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from aisexec_tools.bench.figures import Spread, ratio
+from aisexec_tools.bench.wire import Mode
 from tests.bench import durable
 from tests.bench.plan import (
     BEFORE,
@@ -38,8 +40,6 @@ from tests.bench.plan import (
     throughput_goal,
 )
 from tests.bench.rounds import Measured
-from tools.bench.figures import Spread, ratio
-from tools.bench.wire import Mode
 
 PERCENTILES = {"p50": "median", "p99": "p99"}
 PLACES = {"self": "sender", "remote": "slowest other", **{f"node{node}": f"node {node}" for node in OTHERS}}

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
-from tools.aisctl import output
-from tools.aisctl.main import main
-from tools.testing import dev_node
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.main import main
+from aisexec_tools.testing import dev_node
 
 HOSTILE = os.fsdecode(b"a\x1b[2J\n\xff")
 

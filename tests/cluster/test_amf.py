@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Network
 from tests.conftest import need
 from tests.harness.answers import Answer, Observer, active_nodes, longest_outage, without_stalls
 from tests.harness.cluster import Cluster, prefix
@@ -21,7 +22,6 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 PORT = 8000
 WEB = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'web.py'}"
@@ -229,14 +229,14 @@ def guard_of(executive: int) -> int:
 def test_reload_removes_and_adds_services(env: WebCluster) -> None:
     for node in env.nodes.values():
         (node.directory / "amf.conf").unlink()
-    env.nodes[1].run([sys.executable, "-m", "tools.corosync.cfgtool", "-R"])
+    env.nodes[1].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
     wait_until(lambda: not env.answers_now(), TIMEOUT, "no node answers")
     env.cluster.nodes[2].stop()
     env.cluster.nodes[2].start()
     env.cluster.wait_formed()
     for node in env.nodes.values():
         (node.directory / "amf.conf").write_text(SERVICE.replace("address", "nodes = node2\n    address"))
-    env.nodes[1].run([sys.executable, "-m", "tools.corosync.cfgtool", "-R"])
+    env.nodes[1].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
     assert env.wait_for().node == "node2", "node 2 was started without an amf.conf"
 
 
@@ -254,7 +254,7 @@ def test_service_returns_after_a_full_cluster_restart(env: WebCluster) -> None:
 @pytest.mark.alone
 def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None:
     def amf(*words: str) -> tuple[int, str]:
-        program = env.nodes[3].popen([sys.executable, "-m", "tools.amf.command", *words])
+        program = env.nodes[3].popen([sys.executable, "-m", "aisexec_tools.amf.command", *words])
         output, _ = program.communicate(timeout=TIMEOUT)
         return program.returncode, output
 

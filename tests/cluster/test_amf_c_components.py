@@ -246,7 +246,7 @@ class TestTheManual:
         outputs = []
 
         def roles() -> list[tuple[str, str]]:
-            asked = amf.cluster[1].popen([sys.executable, "-m", "tools.amf.command", "status"])
+            asked = amf.cluster[1].popen([sys.executable, "-m", "aisexec_tools.amf.command", "status"])
             outputs.append(asked.communicate()[0])
             return re.findall(r"(node\d) +(active|standby)", outputs[-1])
 

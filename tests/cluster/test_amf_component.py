@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from aisexec_tools.lab import Network
 from tests.conftest import need
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 TIMEOUT = 30.0
 PROGRAM = Path(__file__).parents[1] / "harness" / "component.py"

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Network
 from tests.conftest import need
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 TIMEOUT = 30.0
 
@@ -108,7 +108,7 @@ def test_node_checks_move_a_service_and_changing_checks_restarts_nothing(pair: P
     pair.wait(lambda: pair.logged("web on node1: active"))
     changed = f"/bin/sh -c 'test $(id -u) != 0 || touch {tmp_path}/checked'\n check_timeout = 20s"
     pair.configure(text.replace("/bin/true", changed).replace("1h", "200ms"))
-    pair.nodes[1].run([sys.executable, "-m", "tools.corosync.cfgtool", "-R"])
+    pair.nodes[1].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
     pair.wait((tmp_path / "checked").exists)
     pair.nodes[1].host.ip("link", "set", "eth1", "alias", "drain")
     pair.wait(lambda: pair.logged("web on node2: active (was node1: node check drain fails"))

@@ -36,7 +36,7 @@ esac
 
 READ_FENCE_KEYS = """
 import os, sys
-from tools.corosync import cmapctl
+from aisexec_tools.corosync import cmapctl
 os.setgid(int(sys.argv[1]))
 os.setuid(int(sys.argv[1]))
 sys.exit(cmapctl.main(["amf."]))

@@ -50,7 +50,7 @@ class Services:
         return "\n".join([f"{service} started on {self.starts(service)}", *logs])
 
     def amf(self, *arguments: str) -> str:
-        return self.cluster[2].run([sys.executable, "-m", "tools.amf.command", *arguments], TIMEOUT)
+        return self.cluster[2].run([sys.executable, "-m", "aisexec_tools.amf.command", *arguments], TIMEOUT)
 
     def rename(self, old: str, new: str) -> None:
         for node in self.cluster.nodes.values():
@@ -100,7 +100,7 @@ def test_renaming_the_active_node_restarts_nothing(tmp_path: Path) -> None:
         nodes = env.cluster.nodes
         nodes[2].log.wait_for("web on node2: standby", TIMEOUT)
         env.rename("node1", "first")
-        nodes[2].run([sys.executable, "-m", "tools.corosync.cfgtool", "-R"], TIMEOUT)
+        nodes[2].run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"], TIMEOUT)
         wait_until(lambda: "first (first choice): active" in env.amf("why", "web"), TIMEOUT, "the new name")
         env.rename("first", "other")
         for node in nodes.values():

@@ -71,7 +71,7 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
 def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
     env.wait_for(1, 2, 3)
     nodes = env.cluster.nodes
-    nodes[3].run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
+    nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
     env.wait_for(2, 1, 3)
     nodes[2].kill()
     env.wait_for(1, 3)
@@ -94,7 +94,7 @@ def test_stale_replica_is_promoted_only_with_the_flag(tmp_path: Path) -> None:
             (node.directory / "amf.conf").write_text(SERVICE)
 
         def amf(*words: str) -> str:
-            command = [sys.executable, "-m", "tools.amf.command", *words]
+            command = [sys.executable, "-m", "aisexec_tools.amf.command", *words]
             return str(second.popen(command).communicate(timeout=TIMEOUT)[0])
 
         cluster.start()

@@ -105,7 +105,7 @@ def test_isolated_node_that_cannot_stop_starves_its_watchdog(
         (tmp_path / "node1.stuck").touch()
         cluster[1].log.wait_for("Self-fencing: the lease has expired", TIMEOUT)
         fed = device.read_bytes()
-        why = cluster[2].run([sys.executable, "-m", "tools.amf.command", "why", "db"])
+        why = cluster[2].run([sys.executable, "-m", "aisexec_tools.amf.command", "why", "db"])
         assert "Waiting for the watchdog to reset node1" in why
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)
         assert device.read_bytes() == fed

@@ -9,6 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.bench.build import client_command
+from aisexec_tools.bench.figures import BenchError
+from aisexec_tools.bench.member import Member
+from aisexec_tools.bench.wire import Mode, Senders
 from tests.bench import report, ring
 from tests.bench.plan import OURS, QUICK, STOCK, Effort, Part
 from tests.bench.ring import CLIENTS
@@ -17,10 +21,6 @@ from tests.conftest import need, variant
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
-from tools.bench.build import client_command
-from tools.bench.figures import BenchError
-from tools.bench.member import Member
-from tools.bench.wire import Mode, Senders
 
 pytestmark = pytest.mark.alone
 
@@ -72,7 +72,9 @@ def test_run_fails_when_a_member_leaves(rings: Rings) -> None:
 
 
 def tokens(node: Node) -> int:
-    command = [sys.executable, "-m", "tools.corosync.cmapctl", "-m", "stats", "-g", "stats.srp.orf_token_rx"]
+    command = [
+        sys.executable, "-m", "aisexec_tools.corosync.cmapctl", "-m", "stats", "-g", "stats.srp.orf_token_rx",
+    ]
     return int(node.run(command).rpartition(" = ")[2])
 
 
@@ -97,7 +99,7 @@ def test_cpg_benchmark_and_profile_print_results(rings: Rings, tmp_path: Path) -
     folded = tmp_path / "folded"
     output = node.run(
         [
-            *(sys.executable, "-m", "tools.bench", "cpg", "--json", "--size", "320"),
+            *(sys.executable, "-m", "aisexec_tools.bench", "cpg", "--json", "--size", "320"),
             *("--seconds", str(SECONDS), "--warmup", "0", "--rate", "100"),
             *("--profile", str(node.pid), "--folded", folded),
         ]
@@ -114,7 +116,7 @@ def test_calls_of_ais_services(service: str, rings: Rings) -> None:
     need("aaa")
     output = rings.get("aaa", "udpu")[2].run(
         [
-            *(sys.executable, "-m", "tools.bench", service, "--json", "--size", "320"),
+            *(sys.executable, "-m", "aisexec_tools.bench", service, "--json", "--size", "320"),
             *("--seconds", str(SECONDS), "--warmup", "0"),
         ]
     )
@@ -128,7 +130,7 @@ def test_calls_of_ais_services(service: str, rings: Rings) -> None:
 def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
-    command = [sys.executable, "-m", "tools.bench", "lck"]
+    command = [sys.executable, "-m", "aisexec_tools.bench", "lck"]
     other = cluster[2].popen([*command, "--listen"], stdout=subprocess.PIPE)
     assert other.stdout is not None
     assert "listening" in other.stdout.readline()

@@ -15,11 +15,11 @@ import pytest
 import libais
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
 from aisexec_ipc.addresses import using_directory
+from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import ckpt, clm, cmap, cpg, evt, lck, msg, quorum
 from libais.errors import TimedOutError
 from libais.limits import IDLE_LOCK_NAMES_MAX
 from tests.harness.wait import wait_until
-from tools.testing import Cluster, dev_node, why_no_cluster
 
 TIMEOUT = 60.0
 

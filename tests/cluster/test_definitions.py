@@ -12,7 +12,7 @@ from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.wait import wait_until
 
-RELOAD = f"{sys.executable} -m tools.corosync.cfgtool -R 2>&1; echo status $?"
+RELOAD = f"{sys.executable} -m aisexec_tools.corosync.cfgtool -R 2>&1; echo status $?"
 
 
 @pytest.fixture

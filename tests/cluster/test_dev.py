@@ -13,11 +13,11 @@ import pytest
 
 from aisexec.exit_codes import ExitCode
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE
+from aisexec_tools.testing import dev_node
 from libais import msg
 from tests.conftest import NewCluster, need
 from tests.harness.node import ROOT, START_TIMEOUT
 from tests.harness.pages import blocks
-from tools.testing import dev_node
 
 # The capability lets the user read an interpreter and a checkout that are in root's home directory.
 AS_NOBODY = (

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 import libais
+from aisexec_tools.testing import Cluster, Node, dev_node, why_no_cluster
 from tests.harness.node import ROOT
 from tests.harness.pages import blocks
 from tests.harness.wait import wait_until
-from tools.testing import Cluster, Node, dev_node, why_no_cluster
 
 PROGRAM = ROOT / "libais/examples/webapp.py"
 TIMEOUT = 60.0

@@ -50,7 +50,7 @@ def section(directory: Path) -> str:
 def amf(node: Node, *words: str, config: Path | None = None) -> tuple[int, str]:
     variables = [] if config is None else ["env", f"COROSYNC_MAIN_CONFIG_FILE={config}"]
     process = node.popen(
-        [*variables, sys.executable, "-m", "tools.amf.command", *words], stdout=PIPE, stderr=PIPE
+        [*variables, sys.executable, "-m", "aisexec_tools.amf.command", *words], stdout=PIPE, stderr=PIPE
     )
     output = process.communicate(timeout=TIMEOUT)
     return process.returncode, "".join(part if isinstance(part, str) else part.decode() for part in output)

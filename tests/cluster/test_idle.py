@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.bench.executives import cpu_seconds
 from tests.conftest import NewCluster
 from tests.harness import process
 from tests.harness.config_file import Settings
@@ -14,7 +15,6 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import HistoryProgram
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
-from tools.bench.executives import cpu_seconds
 
 pytestmark = pytest.mark.alone
 

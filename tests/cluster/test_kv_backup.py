@@ -10,11 +10,11 @@ import pytest
 import libais
 from aisexec.host.state import JOURNAL_FOLDER
 from aisexec_ipc import kv as wire
+from aisexec_tools.aisctl.main import main
+from aisexec_tools.common import stored
+from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from tests.harness.wait import wait_until
-from tools import stored
-from tools.aisctl.main import main
-from tools.testing import Cluster, dev_node, why_no_cluster
 
 TIMEOUT = 60.0
 

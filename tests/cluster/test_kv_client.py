@@ -18,12 +18,12 @@ import pytest
 
 import libais
 from aisexec_ipc import kv as wire
+from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import kv
 from libais.connection import kv_watches
 from tests.cluster.test_dev import AS_NOBODY
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
-from tools.testing import Cluster, dev_node, why_no_cluster
 
 TIMEOUT = 60.0
 

@@ -9,8 +9,8 @@ from collections import Counter
 
 import pytest
 
-from aisexec.sim.services.kv import growing, kept, leases, linearizable, watches
-from aisexec.sim.services.kv.calls import Observed
+from aisexec_tools.sim.services.kv import growing, kept, leases, linearizable, watches
+from aisexec_tools.sim.services.kv.calls import Observed
 from tests.harness.config_file import Settings
 from tests.harness.kv_clients import RandomClient
 from tests.harness.node import TIMEOUT

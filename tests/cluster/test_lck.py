@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.config.types.lease_length import STOPPING, lease_length
+from aisexec_tools.common.lck_job import JobRecord
 from libais import lck, linking
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
@@ -24,7 +25,6 @@ from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import POLL, wait_until
 from tests.unit.guard.client import processes_with
-from tools.lck_job import JobRecord
 
 TOTEM = {"token": 1000, "token_coefficient": 0}
 LEASE = lease_length(1.0, 1.2)
@@ -89,7 +89,9 @@ def test_exclusive_lock_has_one_holder_in_the_cluster(ring: Cluster) -> None:
 
 
 def frames_sent(node: Node) -> int:
-    command = [sys.executable, "-m", "tools.corosync.cmapctl", "-m", "stats", "-g", "stats.srp.mcast_tx"]
+    command = [
+        sys.executable, "-m", "aisexec_tools.corosync.cmapctl", "-m", "stats", "-g", "stats.srp.mcast_tx",
+    ]
     return int(node.run(command).split()[-1])
 
 
@@ -331,7 +333,7 @@ def test_first_node_to_arrive_runs_the_next_minutes_job(
 ) -> None:
     def comes(nodeid: int, at: float) -> bool:
         """Start the job at this time on the node's own clock; return True if it ran."""
-        monkeypatch.setattr("tools.lck_job.time.time", lambda: at)
+        monkeypatch.setattr("aisexec_tools.common.lck_job.time.time", lambda: at)
         with inside(ring[nodeid]):
             job = JobRecord("each-minute", "/bin/true", TIMEOUT)
             if job.ran_elsewhere():

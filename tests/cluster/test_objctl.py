@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
+from aisexec_tools.corosync import objctl
 from tests.harness.cluster import Cluster
 from tests.harness.node import TIMEOUT
-from tools.corosync import objctl
 
-OBJCTL = [sys.executable, "-m", "tools.corosync.objctl"]
+OBJCTL = [sys.executable, "-m", "aisexec_tools.corosync.objctl"]
 
 
 def test_objects_are_written_printed_tracked_and_deleted(ring: Cluster) -> None:
@@ -26,7 +26,7 @@ def test_objects_are_written_printed_tracked_and_deleted(ring: Cluster) -> None:
         assert program.returncode == 1
         return output
 
-    node.run([sys.executable, "-m", "tools.corosync.cmapctl", "-s", "shop.limit", "u8", "1"])
+    node.run([sys.executable, "-m", "aisexec_tools.corosync.cmapctl", "-s", "shop.limit", "u8", "1"])
     tracker = node.popen([*OBJCTL, "-t", "shop"], stdin=subprocess.PIPE)
     assert tracker.stdout is not None
     assert "to finish" in tracker.stdout.readline()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Network
 from libais import linking
 from tests.conftest import need
 from tests.harness.cluster import prefix
@@ -19,7 +20,6 @@ from tests.harness.log_file import LogFile
 from tests.harness.machine import Machine, Terminal
 from tests.harness.node import ROOT, TIMEOUT
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 EXAMPLES = ROOT / "libais" / "examples"
 USERS = {"ais": 501, "alice": 502, "bob": 503}

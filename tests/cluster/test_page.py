@@ -71,7 +71,8 @@ def cluster(tmp_path: Path, links: int) -> Iterator[Cluster]:
 
 
 def start_exporter(node: Node) -> subprocess.Popen[str]:
-    exporter = node.popen([sys.executable, "-m", "tools.exporter.command", "--state-dir", node.directory])
+    command = [sys.executable, "-m", "aisexec_tools.monitoring.exporter.command"]
+    exporter = node.popen([*command, "--state-dir", node.directory])
     assert exporter.stdout is not None
     assert URL in exporter.stdout.readline()
     return exporter
@@ -205,7 +206,7 @@ def test_page_shows_cluster_changes_promptly(cluster: Cluster, tmp_path: Path) -
         assert page.run("document.activeElement.tagName") == "SUMMARY", "the keyboard's focus stays"
         page.wait_for("link down: 1 to node3", SOON)
 
-        node.run([sys.executable, "-m", "tools.amf.command", "move", "web", "node3"])
+        node.run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "web", "node3"])
         wait_entry(page, "services", "web", "healthy", "active on node3", SOON)
 
         cluster[3].kill()

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Host, Network
 from tests.conftest import need
 from tests.harness.cluster import prefix
 from tests.harness.node import ROOT
 from tests.harness.pages import blocks
-from tools.lab import Host, Network
 
 TUTORIAL = ROOT / "docs" / "programming" / "tutorial.md"
 

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import pytest
 
-from aisexec.sim.rehearsal.failures import Failure
-from aisexec.sim.rehearsal.files import File, Files
-from aisexec.sim.rehearsal.scenario import Durations, Scenario, Setting, perform
+from aisexec_tools.sim.rehearsal.failures import Failure
+from aisexec_tools.sim.rehearsal.files import File, Files
+from aisexec_tools.sim.rehearsal.scenario import Durations, Scenario, Setting, perform
 from tests.cluster.test_amf import PORT, VIRTUAL, WebCluster
 from tests.conftest import need, variant
 from tests.harness.answers import longest_outage

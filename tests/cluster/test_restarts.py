@@ -35,13 +35,13 @@ def env(tmp_path: Path) -> Iterator[WebCluster]:
 
 
 def is_healthy(node: Node) -> bool:
-    program = node.popen([sys.executable, "-m", "tools.amf.command", "status"])
+    program = node.popen([sys.executable, "-m", "aisexec_tools.amf.command", "status"])
     program.communicate(timeout=TIMEOUT)
     return program.returncode == 0
 
 
 def amf(node: Node, *words: str) -> None:
-    assert node.run([sys.executable, "-m", "tools.amf.command", *words]) == ""
+    assert node.run([sys.executable, "-m", "aisexec_tools.amf.command", *words]) == ""
 
 
 def restart(node: Node, number: int) -> None:

@@ -45,7 +45,8 @@ def test_scrape_is_fast_and_does_not_delay_clients(tmp_path: Path) -> None:
         ]
         probe = Probe(node, "quiet")
         quiet = probe.measure(300)
-        exporter = node.popen([sys.executable, "-m", "tools.exporter.command", "--state-dir", tmp_path])
+        command = [sys.executable, "-m", "aisexec_tools.monitoring.exporter.command", "--state-dir", tmp_path]
+        exporter = node.popen(command)
         assert exporter.stdout is not None
         exporter.stdout.readline()
         reading = probe.measure(300)

@@ -85,7 +85,7 @@ class Server:
 
     def wait_for_members(self, count: int) -> None:
         def has_them() -> bool:
-            report = self.run(sys.executable, "-m", "tools.corosync.quorumtool", "-s").stdout.split()
+            report = self.run(sys.executable, "-m", "aisexec_tools.corosync.quorumtool", "-s").stdout.split()
             return f"Nodes: {count}" in " ".join(report) and "Quorate: Yes" in " ".join(report)
 
         wait_until(has_them, 2 * TIMEOUT, self.node.output, poll=0.5)  # each test starts a process
@@ -137,7 +137,7 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     assert "edits that were never loaded" in applied["nodes"][0]["warnings"][-1]
     assert [path.read_text() for path in alpha.node.directory.glob("*.saved-*")] == ["# unfinished work\n"]
     assert [one.file("amf.conf") for one in (alpha, beta)] == [changed] * 2
-    reloaded = alpha.run(sys.executable, "-m", "tools.corosync.cfgtool", "-R")
+    reloaded = alpha.run(sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R")
     assert reloaded.returncode == 0
     assert (
         f"node2: {beta.node.directory}/amf.conf:6: warning: run: there is no program job" in reloaded.stderr

@@ -64,7 +64,7 @@ def assert_keeps_running(env: WebCluster, job: Path) -> None:
 
 
 def amf(node: Node, *words: str) -> None:
-    assert node.run([sys.executable, "-m", "tools.amf.command", *words]) == ""
+    assert node.run([sys.executable, "-m", "aisexec_tools.amf.command", *words]) == ""
 
 
 def test_service_keeps_running_when_the_idle_node_dies(pair: WebCluster, tmp_path: Path) -> None:

@@ -7,10 +7,10 @@ import sys
 from collections import Counter
 from pathlib import Path
 
+from aisexec_tools.importing.accounting import Verdict
+from aisexec_tools.importing.command import ConversionError, convert
 from tests.crm_simulate.compare import differences
 from tests.crm_simulate.pacemaker import RejectedError
-from tools.amf.importing.accounting import Verdict
-from tools.amf.importing.command import ConversionError, convert
 
 FAILURES = ("crashed", "exact, DIFFERS")
 

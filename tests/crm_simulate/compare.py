@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 from xml.etree.ElementTree import Element
 
 from aisexec.config.types.cluster import Cluster, Component
+from aisexec_tools.importing.accounting import Result
 from tests.crm_simulate.ours import Ours, Steps, load
 from tests.crm_simulate.outcome import PROMOTE, START, Action, Outcome, Placement, Situation
 from tests.crm_simulate.pacemaker import Ban, Pacemaker, Run
-from tools.amf.importing.accounting import Result
 
 NOWHERE: frozenset[str] = frozenset()
 

@@ -11,12 +11,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import TypeVar
 
+from aisexec_tools.lab import Network
 from tests.drop_in.machine import Machine
 from tests.harness.cluster import FORMATION_TIMEOUT, prefix
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.faults import Faults
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 LOG = Path("/var/log/corosync/corosync.log")
 STATE = Path("/var/lib/corosync")

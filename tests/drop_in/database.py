@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from aisexec_tools.lab import Host, command
 from tests.cluster.test_amf import VIRTUAL
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
-from tools.lab import Host, command
 
 PROGRAMS = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/nowhere"))
 

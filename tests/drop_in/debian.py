@@ -10,9 +10,9 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
+from aisexec_tools.lab import Host
 from tests.drop_in.package_root import clean_environment
 from tests.harness.wait import wait_until
-from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
 RELEASES = {"12": "bookworm", "13": "trixie"}

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, ClassVar
 
+from aisexec_tools.lab import Host
 from tests.harness.wait import wait_until
-from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0

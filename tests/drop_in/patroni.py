@@ -115,7 +115,7 @@ class Servers:
         self.cluster.heal()
         self.cluster.network.plug_in(nodeid)
         node.start()
-        gateway = as_user(GATEWAY_USER, sys.executable, "-m", "tools.gateway")
+        gateway = as_user(GATEWAY_USER, sys.executable, "-m", "aisexec_tools.gateway")
         self.gateways[nodeid] = machine.daemon(gateway, "gateway")
         # A process id from before the boot may be in use again, which keeps PostgreSQL from starting.
         machine.path("srv/pg/data/postmaster.pid").unlink(missing_ok=True)

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from aisexec_tools.lab import Network
 from tests.drop_in.debian import DebianMachine
 from tests.harness.cluster import prefix
 from tests.harness.pages import ROOT, Block, blocks
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 SUBNET = "192.0.2"
 """The subnet that the manual uses in its examples."""

@@ -9,11 +9,11 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
+from aisexec_tools.lab import Host, Network
 from tests.drop_in.cluster import LOG
 from tests.drop_in.machine import OWN, ROOT, Machine
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
-from tools.lab import Host, Network
 
 BIN = Path(sys.executable).parent
 """The directory of this checkout's commands."""

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Host, Network
 from tests.drop_in import debian
 from tests.drop_in.package_root import clean_environment
 from tests.drop_in.test_wheels import INDEX, wheel_for
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
-from tools.lab import Host, Network
 
 pytestmark = pytest.mark.timeout(3000)
 """The timeout includes the build, and allows for slow emulation."""

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import Network
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, this_release
 from tests.drop_in.debian import ROOT, DebianMachine
 from tests.drop_in.package_root import clean_environment
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 pytestmark = pytest.mark.timeout(1800)
 """The timeout includes building the package."""

@@ -75,7 +75,7 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
         first.log.wait_for("db on node1: active", TIMEOUT)
         seen_by(first, place / "file").write_text("data")
 
-        first.run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
+        first.run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
         first.log.wait_for("db on node2: active", TIMEOUT)
         first.log.wait_for(r"db on node2: active[\s\S]*db on node1: standby", TIMEOUT)
         assert seen_by(second, place / "file").read_text() == "data"

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import command
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.node import Node
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tools.lab import command
 
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 PROVIDER = Path("/usr/lib/galera/libgalera_smm.so")

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import command
 from tests.cluster.test_amf import VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
@@ -24,7 +25,6 @@ from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tools.lab import command
 
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsqlms")
 TIMEOUT = 60.0
@@ -120,7 +120,7 @@ class Paf:
         def are_ready() -> bool:
             if self.writer.ask("select count(*) from pg_stat_replication where state = 'streaming'") != "2\n":
                 return False
-            shown, _ = self.primary.popen([sys.executable, "-m", "tools.amf.command"]).communicate(
+            shown, _ = self.primary.popen([sys.executable, "-m", "aisexec_tools.amf.command"]).communicate(
                 timeout=TIMEOUT
             )
             standbys = [line for line in shown.splitlines() if " standby " in line]
@@ -151,7 +151,8 @@ def test_paf_switches_over_fails_over_and_loses_nothing(paf: Paf) -> None:
     assert paf.writer.ask("create table numbers (n int)") is not None
     paf.write()
 
-    first.run([sys.executable, "-m", "tools.amf.command", "move", "db", f"node{second.nodeid}"], TIMEOUT)
+    command = [sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", f"node{second.nodeid}"]
+    first.run(command, TIMEOUT)
     first.log.wait_for(f"db on node{second.nodeid}: active", TIMEOUT)
     paf.write()
     paf.wait_for_standbys()

@@ -88,7 +88,7 @@ def test_node_that_boots_alone_does_not_start_what_its_peer_runs_in_maintenance(
     cluster = device.cluster
 
     def amf(nodeid, *words):
-        return cluster[nodeid].machine.call([sys.executable, "-m", "tools.amf.command", *words])
+        return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
 
     for node in cluster.nodes.values():
         node.machine.path("etc/corosync/amf.conf").write_text("service db {\n run = /bin/sleep 600\n}\n")

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.lab import command
 from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
@@ -24,7 +25,6 @@ from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tools.lab import command
 
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsql")
@@ -91,7 +91,8 @@ class Replicas:
     def can_take_over(self) -> bool:
         """Return true if the status shows a standby that is synchronised with the primary."""
         node = next(iter(self.cluster.nodes.values()))
-        shown, _ = node.popen([sys.executable, "-m", "tools.amf.command"]).communicate(timeout=TIMEOUT)
+        command = [sys.executable, "-m", "aisexec_tools.amf.command"]
+        shown, _ = node.popen(command).communicate(timeout=TIMEOUT)
         standbys = [line for line in shown.splitlines() if re.search(r"\d +standby ", line)]
         return any("cannot take over" not in line for line in standbys)
 
@@ -191,7 +192,7 @@ def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None
 
 def amf(node: Node, *words: str) -> str:
     """Return the output of aisexec-amf."""
-    shown, _ = node.popen([sys.executable, "-m", "tools.amf.command", *words]).communicate(
+    shown, _ = node.popen([sys.executable, "-m", "aisexec_tools.amf.command", *words]).communicate(
         timeout=2 * TIMEOUT
     )
     return str(shown)

@@ -49,7 +49,7 @@ def test_service_has_one_primary_after_losing_its_standby(tmp_path: Path, fault:
                 return ""
 
         def amf(nodeid: int, *words: str) -> tuple[int, str]:
-            return cluster[nodeid].machine.call([sys.executable, "-m", "tools.amf.command", *words])
+            return cluster[nodeid].machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
 
         configure(cluster)
         device.start_server()

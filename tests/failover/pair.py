@@ -240,7 +240,7 @@ class Ours(Pair):
 
     def _amf(self, *words: str) -> tuple[int, str]:
         node = next(node for node in self.cluster.nodes.values() if node.machine.up)
-        return node.machine.call([sys.executable, "-m", "tools.amf.command", *words])
+        return node.machine.call([sys.executable, "-m", "aisexec_tools.amf.command", *words])
 
     def sees_both(self) -> bool:
         return "2 of 2 nodes" in self._amf()[1]

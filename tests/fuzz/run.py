@@ -31,7 +31,7 @@ INPUT_MAX: Final = 8192
 """The size limit of an input in bytes, enough for a few datagrams."""
 CRASHES_MAX: Final = 5
 """The number of crashes after which fuzzing of a target stops."""
-PACKAGES: Final = ["aisexec", "aisexec_ipc", "libais", "tests.twins", "tools.gateway"]
+PACKAGES: Final = ["aisexec", "aisexec_ipc", "libais", "tests.twins", "aisexec_tools.gateway"]
 """The packages to instrument. Compiled modules cannot be, so their Python twins provide the coverage."""
 OWN_MUTATIONS: Final = 0.6
 """The fraction of mutations that use the target's layout-aware mutator."""

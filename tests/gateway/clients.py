@@ -13,9 +13,9 @@ from h2 import events
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 
+from aisexec_tools.gateway import api, json_codec
+from aisexec_tools.gateway.messages import CLASSES
 from tests.gateway.servers import TIMEOUT, port_of
-from tools.gateway import api, json_codec
-from tools.gateway.messages import CLASSES
 
 METHODS = {one.json_path: one for one in api.METHODS}
 

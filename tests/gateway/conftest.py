@@ -2,8 +2,8 @@
 
 import pytest
 
+from aisexec_tools.testing import dev_node
 from tests.gateway.servers import gateway
-from tools.testing import dev_node
 
 
 @pytest.fixture(scope="module")

@@ -33,8 +33,8 @@ def gateway(node, directory, configuration=f"kv {{\nlisten: {LOOPBACK}\n}}\n", *
     path = directory / "gateway.conf"
     path.write_text(configuration)
     code = (
-        f"import sys; from tools.gateway import limits; vars(limits).update({limits!r});"
-        "from tools.gateway.command import main; sys.exit(main())"
+        f"import sys; from aisexec_tools.gateway import limits; vars(limits).update({limits!r});"
+        "from aisexec_tools.gateway.command import main; sys.exit(main())"
     )
     with (directory / "gateway.log").open("w+") as log:
         command = [sys.executable, "-c", code, "-c", str(path)]

@@ -12,10 +12,10 @@ import pytest
 from aisexec.config.load import load
 from aisexec.config.types.options import Right
 from aisexec.node.rights import may_connect
+from aisexec_tools.aisctl.main import main as aisctl
+from aisexec_tools.gateway import access, command
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT, gateway, port_of
-from tools.aisctl.main import main as aisctl
-from tools.gateway import access, command
 
 KEY = {"key": "YQ=="}
 NAMED, UNNAMED = 61001, 61002

@@ -7,11 +7,11 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 from h2.settings import SettingCodes
 
+from aisexec_tools.gateway import limits
 from tests.gateway.clients import GrpcClient, JsonClient, encode, frame
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import ROOT, TIMEOUT, gateway, port_of
 from tests.harness.wait import wait_until
-from tools.gateway import limits
 
 KEY = {"key": "YQ=="}
 POST = b"POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"

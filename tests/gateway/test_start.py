@@ -10,9 +10,9 @@ import sys
 import pytest
 from cryptography.hazmat.primitives import serialization
 
+from aisexec_tools.gateway import access, command
 from tests.gateway.servers import LOOPBACK, ROOT, TIMEOUT
 from tests.gateway.test_access import TLS_FILES, make_certificates
-from tools.gateway import access, command
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +83,7 @@ def test_unit_passes_the_options_that_the_manual_suggests():
 
 
 def run_gateway(configuration, url, prelude=""):
-    code = f"import sys\nfrom tools.gateway import command\n{prelude}\nsys.exit(command.main())"
+    code = f"import sys\nfrom aisexec_tools.gateway import command\n{prelude}\nsys.exit(command.main())"
     words = [sys.executable, "-c", code, "-c", str(configuration), "--listen", url]
     environment = {**os.environ, "AISEXEC_SOCKET_DIR": str(configuration.parent)}
     return subprocess.run(

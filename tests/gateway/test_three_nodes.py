@@ -6,6 +6,7 @@ from itertools import islice
 
 import pytest
 
+from aisexec_tools.aisctl.main import main as aisctl
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.random_calls import b64
 from tests.gateway.servers import TIMEOUT
@@ -13,7 +14,6 @@ from tests.gateway.test_access import TLS_FILES, tls
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.wait import wait_until
-from tools.aisctl.main import main as aisctl
 
 KEY = {"key": b64(b"counter")}
 NO_LEADER = "etcdserver: no leader"
@@ -75,7 +75,7 @@ def gateways(cluster, tmp_path, monkeypatch):
     path = tmp_path / "gateways.log"
     with path.open("a") as log, ExitStack() as cleanup:
         for node in cluster.nodes.values():
-            process = node.popen([sys.executable, "-m", "tools.gateway"], stderr=log)
+            process = node.popen([sys.executable, "-m", "aisexec_tools.gateway"], stderr=log)
             assert process.stdout.readline(), path.read_text()
         yield Gateways(cluster, tmp_path, cleanup)
     assert "Traceback" not in path.read_text(), path.read_text()

@@ -7,9 +7,9 @@ import pytest
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import CALL, Reader
-from tools.gateway.messages import CLASSES
-from tools.gateway.store import Store
-from tools.gateway.watches import WatchStream
+from aisexec_tools.gateway.messages import CLASSES
+from aisexec_tools.gateway.store import Store
+from aisexec_tools.gateway.watches import WatchStream
 
 CREATE = CLASSES["WatchRequest"](create_request={"key": b"a"})
 

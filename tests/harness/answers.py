@@ -18,8 +18,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from aisexec_tools.lab import Host
 from tests.harness.wait import wait_until
-from tools.lab import Host
 
 INTERVAL = 0.01
 ANSWER_TIME = 0.2

@@ -1,7 +1,8 @@
 """A network switch that drops, duplicates, delays and blocks packets.
 
-`BadSwitch` detaches the ports of a `tools.lab.Network` from their bridges and forwards packets through this
-module, which runs in the switch's namespace. Only UDP packets are dropped, duplicated or rate-limited.
+`BadSwitch` detaches the ports of a `aisexec_tools.lab.Network` from their bridges and forwards packets
+through this module, which runs in the switch's namespace. Only UDP packets are dropped, duplicated or
+rate-limited.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
+from aisexec_tools.lab import Network
 from tests.harness.node import ROOT
-from tools.lab import Network
 
 SOL_PACKET: Final = 263
 PACKET_VNET_HDR: Final = 15

@@ -8,12 +8,12 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from types import TracebackType
 
+from aisexec_tools.lab import Network
 from tests.harness.config_file import Settings
 from tests.harness.faults import Faults
 from tests.harness.log_file import Membership
 from tests.harness.node import KINDS, Node
 from tests.harness.wait import wait_until
-from tools.lab import Network
 
 _serial = itertools.count()
 

@@ -15,10 +15,10 @@ import traceback
 from typing import Any, NoReturn
 
 MODULES = {
-    "corosync-cfgtool": "tools.corosync.cfgtool",
-    "corosync-cmapctl": "tools.corosync.cmapctl",
-    "corosync-cpgtool": "tools.corosync.cpgtool",
-    "corosync-quorumtool": "tools.corosync.quorumtool",
+    "corosync-cfgtool": "aisexec_tools.corosync.cfgtool",
+    "corosync-cmapctl": "aisexec_tools.corosync.cmapctl",
+    "corosync-cpgtool": "aisexec_tools.corosync.cpgtool",
+    "corosync-quorumtool": "aisexec_tools.corosync.quorumtool",
 }
 
 

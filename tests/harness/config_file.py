@@ -60,7 +60,7 @@ def section(name: str, keys: Section, inner: str = "") -> str:
 
 
 def on_link(address: str, link: int) -> str:
-    """Return the address that a node has on the given link of a `tools.lab.Network`."""
+    """Return the address that a node has on the given link of a `aisexec_tools.lab.Network`."""
     return str(ipaddress.ip_address(address) + 256 * link)
 
 

@@ -19,8 +19,8 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import NamedTuple
 
+from aisexec_tools.lab import Network
 from tests.harness.node import ROOT, TIMEOUT
-from tools.lab import Network
 
 ETH_P_ALL = 3
 """A socket bound to a single protocol does not see bridged frames."""

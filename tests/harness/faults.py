@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from tools.lab import Host, command
+from aisexec_tools.lab import Host, command
 
 
 class Faults:

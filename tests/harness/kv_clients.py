@@ -6,11 +6,11 @@ import itertools
 import threading
 import time
 
-from aisexec.sim.services.kv.calls import Call, Received
-from aisexec.sim.services.kv.workload import EVERYTHING, Workload
 from aisexec_ipc import client, kv
 from aisexec_ipc.connection import IpcError
 from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_tools.sim.services.kv.calls import Call, Received
+from aisexec_tools.sim.services.kv.workload import EVERYTHING, Workload
 from tests.harness.inside import inside
 from tests.harness.node import Node
 

@@ -11,10 +11,10 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
+from aisexec_tools.lab import Host
 from tests.harness.log_file import LogFile
 from tests.harness.node import ROOT, START_TIMEOUT, TIMEOUT
 from tests.harness.wait import wait_until
-from tools.lab import Host
 
 PRIVATE = ("etc", "run", "var/lib", "tmp")
 """The directories that each machine has for itself. /tmp is mounted last, because it holds the others."""

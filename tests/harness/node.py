@@ -16,12 +16,12 @@ from aisexec.host.programs import AdoptedProcess
 from aisexec_guard.executives import find_guard
 from aisexec_guard.groups import own_cgroup, remove_cgroup
 from aisexec_ipc.blackbox import ring_path
+from aisexec_tools.lab import Host
 from tests.harness import next_corosync, process
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.log_file import LogFile, Membership
 from tests.harness.needs import MAIN_VARIABLE
 from tests.harness.wait import wait_until
-from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0

@@ -6,9 +6,9 @@ import os
 import signal
 from contextlib import suppress
 
+from aisexec_tools.lab import command
 from tests.harness.cluster import Cluster
 from tests.harness.node import Node
-from tools.lab import command
 
 
 def lose_power(cluster: Cluster, node: Node) -> None:

@@ -3,16 +3,16 @@
 from collections import defaultdict, deque
 
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.sim.cluster.history import Delivered
-from aisexec.sim.cluster.network import Fault, Network
-from aisexec.sim.cluster.run import DEFAULTS
-from aisexec.sim.cluster.watched import GROUP_SIMULATION
-from aisexec.sim.plans.plan import NetworkProfile
-from aisexec.sim.programs.program import Pending, Program
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_tools.sim.cluster.history import Delivered
+from aisexec_tools.sim.cluster.network import Fault, Network
+from aisexec_tools.sim.cluster.run import DEFAULTS
+from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION
+from aisexec_tools.sim.plans.plan import NetworkProfile
+from aisexec_tools.sim.programs.program import Pending, Program
 from tests.harness.requests import fragment_request, join_request, leave_request, mcast_request
 
 FAST = Settings(**DEFAULTS)

@@ -16,7 +16,7 @@ from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
 KEY = "runtime.blackbox.dump_flight_data"
-OURS = (sys.executable, "-m", "tools.corosync.blackbox")
+OURS = (sys.executable, "-m", "aisexec_tools.corosync.blackbox")
 
 
 def texts(node: Node, *options: str) -> list[str]:

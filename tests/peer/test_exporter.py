@@ -33,7 +33,7 @@ def test_metrics_follow_the_state_of_the_daemon(rings, kind: str) -> None:
     need("as")
     cluster = rings.get("as", "knet")
     [node], [other] = cluster.of_kind(kind), cluster.of_kind("aisexec" if kind == "stock" else "stock")
-    command = [sys.executable, "-m", "tools.exporter.command", "--port", PORT]
+    command = [sys.executable, "-m", "aisexec_tools.monitoring.exporter.command", "--port", PORT]
     exporter = node.popen([*command, "--state-dir", node.directory])
     assert exporter.stdout is not None
     assert exporter.stdout.readline() == f"aisexec-exporter: http://127.0.0.1:{PORT}/\n"
@@ -59,7 +59,9 @@ def test_metrics_follow_the_state_of_the_daemon(rings, kind: str) -> None:
 def test_public_address_is_served_with_a_warning(rings) -> None:
     need("as")
     node = rings.get("as", "knet")[1]
-    command = [sys.executable, "-m", "tools.exporter.command", "--state-dir", node.directory]
+    command = [
+        sys.executable, "-m", "aisexec_tools.monitoring.exporter.command", "--state-dir", node.directory,
+    ]
     exporter = node.popen([*command, "--address", node.host.address], stderr=subprocess.STDOUT)
     assert exporter.stdout is not None
     url = f"http://{node.host.address}:9674/"

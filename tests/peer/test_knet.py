@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_tools.bench.executives import cpu_seconds
+from aisexec_tools.lab import command
 from libais.errors import CsError
 from tests.conftest import NewCluster, need, variant
 from tests.harness import scenarios
@@ -24,8 +26,6 @@ from tests.harness.node import TIMEOUT
 from tests.harness.quorum_transcript import flush_ring
 from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
-from tools.bench.executives import cpu_seconds
-from tools.lab import command
 
 pytestmark = pytest.mark.alone
 
@@ -212,7 +212,8 @@ def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
     counters = ("corosync-cmapctl", "-m", "stats", "stats.knet.")
     assert lines(2, *counters) == lines(1, *counters)
     for node in cluster.nodes.values():
-        shown = json.loads(node.run([sys.executable, "-m", "tools.top.command", "--once", "--json"]))
+        command = [sys.executable, "-m", "aisexec_tools.monitoring.top.command", "--once", "--json"]
+        shown = json.loads(node.run(command))
         assert [link["address"] for link in shown["links"]] == [
             f"10.77.{link}.{3 - node.nodeid}" for link in (0, 1)
         ]
@@ -408,7 +409,7 @@ TAKEN = "import socket as s; a = s.socket(type=s.SOCK_DGRAM); a.bind(('10.77.1.2
 
 def reload_by_our_tool(cluster: Cluster, nodeid: int) -> tuple[int, str]:
     """Reload with aisexec's corosync-cfgtool, and return its exit status and output."""
-    command = [sys.executable, "-m", "tools.corosync.cfgtool", "-R"]
+    command = [sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"]
     program = cluster[nodeid].popen(command, stderr=subprocess.STDOUT)
     output, _ = program.communicate(timeout=TIMEOUT)
     return program.returncode, output

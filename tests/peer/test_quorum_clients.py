@@ -104,8 +104,8 @@ def test_wrong_options_are_refused_as_by_stock(pair: Pair) -> None:
 
 def test_tools_fail_without_a_daemon(pair: Pair) -> None:
     switch = pair.stock.network.switch
-    for module in ("tools.corosync.quorumtool", "tools.top.command"):
-        arguments = ["--once"] if module == "tools.top.command" else []
+    for module in ("aisexec_tools.corosync.quorumtool", "aisexec_tools.monitoring.top.command"):
+        arguments = ["--once"] if module == "aisexec_tools.monitoring.top.command" else []
         done = subprocess.run(
             switch.enter([*PYTHON, module, *arguments]), cwd=ROOT, capture_output=True, text=True, timeout=60
         )
@@ -148,7 +148,8 @@ class Top:
     def __init__(self, node: Node, path: Path) -> None:
         self.path = path
         with path.open("w") as output:
-            self.process = node.popen([*PYTHON, "tools.top.command", "--json", "-i", "0.2"], stdout=output)
+            command = [*PYTHON, "aisexec_tools.monitoring.top.command", "--json", "-i", "0.2"]
+            self.process = node.popen(command, stdout=output)
 
     def latest(self) -> dict[str, Any]:
         lines = self.path.read_text().split("\n")[:-1]  # The last line may be incomplete.
@@ -177,7 +178,7 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
     top = Top(cluster[1], tmp_path / "top")
     top.wait("members: node1, node2")
     monitors = []
-    ours = [*PYTHON, "tools.corosync.quorumtool"]
+    ours = [*PYTHON, "aisexec_tools.corosync.quorumtool"]
     for name, command in (("stock", ["stdbuf", "-oL", TOOL]), ("ours", ours)):
         with (tmp_path / name).open("w") as output:
             monitors.append(cluster[1].popen([*command, "-m"], stdout=output, stderr=subprocess.STDOUT))

@@ -313,7 +313,7 @@ class Tracking:
     def __init__(self, node: Node, ours: bool, arguments: Sequence[str], path: Path) -> None:
         self.path = path
         # Without a terminal, corosync's tool buffers its output until it exits.
-        start = [sys.executable, "-m", "tools.corosync.cmapctl"] if ours else ["stdbuf", "-oL", CMAP]
+        start = [sys.executable, "-m", "aisexec_tools.corosync.cmapctl"] if ours else ["stdbuf", "-oL", CMAP]
         with path.open("w") as output:
             self.process = node.popen([*start, *arguments], stdin=subprocess.PIPE, stdout=output)
         wait_until(lambda: self.path.read_text(), TIMEOUT, f"{arguments} begins")

@@ -10,11 +10,11 @@ import pytest
 
 from aisexec.services.corosync.votequorum.state import Ballot, NodeState
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.corosync.what_if import Side, Situation, Verdict, Voter, consider, settle
+from aisexec_tools.corosync.what_if_words import as_json, explain
 from tests.quorum.compare import SETTLED, options_of
 from tests.quorum.model import Node, World
 from tests.quorum.scripts import FEATURES, LAST_MAN_WINDOW, Script, make_script
-from tools.corosync.what_if import Side, Situation, Verdict, Voter, consider, settle
-from tools.corosync.what_if_words import as_json, explain
 
 SEEDS = 300
 ELSEWHERE = 9

@@ -15,8 +15,8 @@ from pathlib import Path
 from aisexec.config.amf import attributes, services, steps
 from aisexec.config.schema import keys
 from aisexec.version import VERSION
-from tools.exporter.metrics import FACTS
-from tools.exporter.statistics import STATISTICS
+from aisexec_tools.monitoring.exporter.metrics import FACTS
+from aisexec_tools.monitoring.exporter.statistics import STATISTICS
 
 ROOT = Path(__file__).parents[2]
 FILE = Path(__file__).with_name("surface.txt")

@@ -96,7 +96,7 @@ def commands(copy: Path, *, short: bool, rest: Sequence[str]) -> list[list[str]]
     if short:
         found.append([*pytest, "tests/fuzz/test_targets.py", "-k", " or ".join(SHORT_TARGETS)])
     seeds = SHORT_SEEDS if short else LONG_SEEDS
-    found.append([*python, "-m", "aisexec.sim", "--seeds", seeds])
+    found.append([*python, "-m", "aisexec_tools.sim", "--seeds", seeds])
     return found
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations, permutations
 from time import monotonic
 
-from aisexec.sim.cluster.history import Regular
+from aisexec_tools.sim.cluster.history import Regular
 from tests.harness.simulated import FAST, Cluster
 
 Edge = tuple[int, int]

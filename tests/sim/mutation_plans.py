@@ -6,10 +6,10 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from aisexec.sim.checkers.registry import Checker
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.mutations import MUTATIONS
-from aisexec.sim.plans.plan import Plan, parse
+from aisexec_tools.sim.checkers.registry import Checker
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.plans.plan import Plan, parse
 
 SEEDS = 60
 """A mutation without a small plan must be detected within this many seeds."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from aisexec.sim.cluster.history import (
+from aisexec.totem.types import RingId
+from aisexec_tools.sim.cluster.history import (
     Delivered,
     Ended,
     History,
@@ -15,9 +16,8 @@ from aisexec.sim.cluster.history import (
     Transitional,
     Violation,
 )
-from aisexec.sim.cluster.run import Result
-from aisexec.sim.plans.plan import Plan, Step
-from aisexec.totem.types import RingId
+from aisexec_tools.sim.cluster.run import Result
+from aisexec_tools.sim.plans.plan import Plan, Step
 
 RING = RingId(1, 5)
 LATER = RingId(1, 9)

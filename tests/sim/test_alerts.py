@@ -8,9 +8,9 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.failover.alerts import deliveries
 from aisexec.services.failover.alerts.messages import SERVICE
-from aisexec.sim.cluster.history import Notified
-from aisexec.sim.cluster.notifier import BEGINS, ENDS
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.notifier import BEGINS, ENDS
 from tests.harness.failover import NAMES, Failover
 
 WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"

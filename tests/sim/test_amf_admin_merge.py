@@ -10,9 +10,9 @@ from aisexec.services.failover.amf.table.admin_state import has_news, pack_admin
 from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.stamps import STAMPS_MAX, Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.world import draw_world
 from aisexec_ipc.layouts.amf import Entity, Operation
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.world import draw_world
 from tests.harness.failover import Failover, described
 from tests.sim.test_amf_two_servers import DB, KEYS, TWO, on_beta, partition
 

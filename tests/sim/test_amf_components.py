@@ -10,10 +10,10 @@ import pytest
 from aisexec.icmap import u32
 from aisexec.services.base.programs import Clean, Ended, Held
 from aisexec.services.failover.amf.admin import commands, operations
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NEEDED, Failover, described
 
 WALKTHROUGH = """

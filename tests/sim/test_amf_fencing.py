@@ -8,10 +8,10 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
-from aisexec.sim.cluster.history import Ended
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Ended
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from aisexec.sim.programs.program import Pending
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.programs.program import Pending
 from tests.harness.failover import Failover
 from tests.harness.simulated import Client
 

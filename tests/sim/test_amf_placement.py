@@ -7,8 +7,8 @@ import pytest
 from aisexec.services.failover.amf.table.assignments import confirm, issue
 from aisexec.services.failover.amf.table.preferences import note_failure
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover, described
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from aisexec.icmap import u32
 from aisexec.services.base.programs import Held
-from aisexec.sim.cluster.history import Called, Notified
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.cluster.history import Called, Notified
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 

@@ -10,9 +10,9 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Admin, Entity, Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 
 SERVICES = """

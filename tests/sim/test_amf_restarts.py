@@ -14,8 +14,8 @@ from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.names import find_entity
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import HaState, Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 
 WEB = """

@@ -4,8 +4,8 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.failover.amf.cluster.pause_recovery import PauseRecovery
-from aisexec.sim.cluster.history import Notified, Violation
-from aisexec.sim.services.amf import one_active
+from aisexec_tools.sim.cluster.history import Notified, Violation
+from aisexec_tools.sim.services.amf import one_active
 from tests.harness.failover import Failover
 
 PROGRAM = "service two {\n run = /usr/sbin/nginx\n address = 192.0.2.100/24\n}\n"

@@ -11,15 +11,15 @@ from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.node.sync import PACED_STEP_INTERVAL
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.failover.amf.table.state import Table
-from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf.promotable import Replicas
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.cluster.arbiter import Arbiter
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf.promotable import Replicas
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 from tests.sim.test_amf_promotion import DB, promoted

@@ -7,8 +7,8 @@ import pytest
 
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.failover.amf.runner.unit import UnitRunner
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 
 DB = """

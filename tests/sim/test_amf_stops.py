@@ -9,14 +9,14 @@ from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
 from aisexec.services.ledger.failed_stops import is_dispensable
 from aisexec.services.ledger.voters import VoterSet
-from aisexec.sim.cluster.history import Notified
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.world import draw_world
-from aisexec.sim.rehearsal.failures import Failure, single
-from aisexec.sim.rehearsal.model import read
-from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.world import draw_world
+from aisexec_tools.sim.rehearsal.failures import Failure, single
+from aisexec_tools.sim.rehearsal.model import read
+from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_fence_levels import levels
 from tests.sim.test_rehearsal import cluster as files_of

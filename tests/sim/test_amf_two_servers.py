@@ -8,15 +8,15 @@ from aisexec.config.types.cluster import NOTHING
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8, u32
 from aisexec.services.data.lck.engine import Lck
-from aisexec.sim.cluster.history import Notified, Regular
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf.cluster import MEMBERS
-from aisexec.sim.services.amf.snapshot import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.cluster.history import Notified, Regular
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf.cluster import MEMBERS
+from aisexec_tools.sim.services.amf.snapshot import hold
 from tests.harness.failover import Failover, described
 from tests.harness.simulated import Client
 

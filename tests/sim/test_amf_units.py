@@ -2,8 +2,8 @@
 
 import pytest
 
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 
 WEB = """

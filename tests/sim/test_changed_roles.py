@@ -16,13 +16,13 @@ from aisexec.services.ledger.leases import Leases
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
 from aisexec.services.ledger.succession import is_successor
 from aisexec.services.ledger.voters import VoterSet, voters
-from aisexec.sim.cluster.history import Answered, Violation
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.programs.device import NAME, QuorumDevice
-from aisexec.sim.programs.program import Pending, pack
-from aisexec.sim.services.amf import one_active
 from aisexec_ipc.layouts import votequorum
+from aisexec_tools.sim.cluster.history import Answered, Violation
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.programs.device import NAME, QuorumDevice
+from aisexec_tools.sim.programs.program import Pending, pack
+from aisexec_tools.sim.services.amf import one_active
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
 ROLLED_BACK = f"""{THREE}heal 22

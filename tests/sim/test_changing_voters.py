@@ -13,17 +13,17 @@ from aisexec.services.ledger import engine, tie, voters
 from aisexec.services.ledger.leases import LedgerDisk
 from aisexec.services.ledger.messages import BeginTerm, LastRing
 from aisexec.services.ledger.state import Phase
-from aisexec.sim.cluster.disk import Disk
-from aisexec.sim.cluster.history import Violation
-from aisexec.sim.cluster.network import Network
-from aisexec.sim.cluster.node import DEVICE_PID
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.programs import device
-from aisexec.sim.programs.program import Pending, pack
-from aisexec.sim.services.lck import exclusion
 from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.sim.cluster.disk import Disk
+from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.cluster.network import Network
+from aisexec_tools.sim.cluster.node import DEVICE_PID
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.programs import device
+from aisexec_tools.sim.programs.program import Pending, pack
+from aisexec_tools.sim.services.lck import exclusion
 
 LINGERING_VOTE = """
 seed 1

@@ -6,7 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from aisexec.sim.checkers import (
+from aisexec.totem.types import RingId
+from aisexec_ipc.layouts.cpg import Reason
+from aisexec_tools.sim.checkers import (
     agreed_order,
     boundedness,
     causal_order,
@@ -30,8 +32,8 @@ from aisexec.sim.checkers import (
     transitional_configuration,
     virtual_synchrony,
 )
-from aisexec.sim.checkers.registry import ALL
-from aisexec.sim.cluster.history import (
+from aisexec_tools.sim.checkers.registry import ALL
+from aisexec_tools.sim.cluster.history import (
     Delivered,
     Ended,
     History,
@@ -57,8 +59,6 @@ from aisexec.sim.cluster.history import (
     Transitional,
     Violation,
 )
-from aisexec.totem.types import RingId
-from aisexec_ipc.layouts.cpg import Reason
 from tests.sim.test_kv_checkers import BAD as OF_STORE
 from tests.sim.test_service_checkers import BAD as OF_SERVICES
 

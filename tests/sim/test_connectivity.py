@@ -12,10 +12,10 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.sim.checkers import agreed_order, delivered_once, virtual_synchrony
-from aisexec.sim.cluster.network import Fault
 from aisexec.totem import wire
 from aisexec.totem.connectivity import Connectivity
+from aisexec_tools.sim.checkers import agreed_order, delivered_once, virtual_synchrony
+from aisexec_tools.sim.cluster.network import Fault
 from tests.harness.simulated import FAST, Cluster, formed
 from tests.sim.connectivity_study import both, study
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from aisexec.config.types.lease_length import STOPPING
-from aisexec.sim.checkers.calls import programs
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.lck.grants import grants
 from aisexec_ipc.errors import CsError
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.lck.grants import grants
 from tests.sim.test_handover import answer
 
 PLAN = """

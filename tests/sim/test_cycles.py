@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from aisexec.sim.cluster.node import Node
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import NetworkProfile, Plan, Step
+from aisexec_tools.sim.cluster.node import Node
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Step
 
 CYCLES = 9
 NODES = (1, 2, 3, 4, 5)

@@ -6,10 +6,10 @@ import pytest
 
 from aisexec.journal.recovery import recover
 from aisexec.services.data.ckpt.records import PREFIX
-from aisexec.sim.checkers.registry import ALL
-from aisexec.sim.cluster.disk import BLOCK_FAULTS
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.checkers.registry import ALL
+from aisexec_tools.sim.cluster.disk import BLOCK_FAULTS
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
 
 # Only nodes 1 and 2 have the last writes. Node 1 loses them, and meets node 3 long before node 2 is back.
 PLAN = """

@@ -13,11 +13,11 @@ from aisexec.services.configuration.definitions.engine import STATE_FILE, Defini
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.configuration.reload import NOT_IN_USE, RELOAD_ERROR, Reload
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.sim.cluster.history import Delivered, Notified, Regular
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Delivered, Notified, Regular
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import NAMES, Failover, described
 
 DB = "service db {\n run = /usr/bin/db\n}\n"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.cluster.history import Snapshot
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.history import Snapshot
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 
 PLAN = """
 seed 1

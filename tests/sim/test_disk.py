@@ -8,9 +8,9 @@ import pytest
 
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
-from aisexec.sim.cluster.disk import FULL, Disk
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.disk import FULL, Disk
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 
 
 class Clock:

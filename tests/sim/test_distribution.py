@@ -24,9 +24,9 @@ from aisexec.services.configuration.distribution.messages import (
     Revision,
 )
 from aisexec.services.configuration.distribution.round import NO_QUORUM, Round
-from aisexec.sim.checkers.distribution import Attempt, violations
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_tools.sim.checkers.distribution import Attempt, violations
 from tests.harness.failover import NAMES, Failover, described
 from tests.sim.test_definitions import DB, OTHER, PG, is_undisturbed, reload, start, stop
 

@@ -14,11 +14,11 @@ from aisexec.journal.steps import Commit, Step
 from aisexec.services.data.ckpt import engine as ckpt
 from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
-from aisexec.sim.checkers.calls import programs
-from aisexec.sim.cluster.history import Answered
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import Plan, parse
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.cluster.history import Answered
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import Plan, parse
 from tests.conftest import variant
 from tests.unit.journal.disk import Disk as Files
 

@@ -6,9 +6,9 @@ from aisexec.journal.recovery import recover
 from aisexec.services.data.ckpt import persistence
 from aisexec.services.data.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
 from tests.sim.test_handover import answer
 
 THREE = """

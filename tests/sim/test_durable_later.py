@@ -7,8 +7,8 @@ from aisexec.journal.recovery import recover
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.ckpt.records import load_checkpoints
 from aisexec.services.data.msg.engine import Msg
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
 from tests.sim.test_durable_edges import checkpoints_on
 
 THREE = """

@@ -3,9 +3,9 @@
 import pytest
 
 from aisexec.services.durable import agreement, view_change
-from aisexec.sim.checkers.standing import must_have_durable_state
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.checkers.standing import must_have_durable_state
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 
 HEAD = "seed 1\nquorum provider=1\nkeys ckpt.durable=*\nheal 20\n0 start 1\n0 start 2\n"
 OPEN = "16 use 1 12 ckpt\n16 ckpt.open 1 12 one end\n"

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.sim.cluster.history import Regular
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import Step, parse
+from aisexec_tools.sim.cluster.history import Regular
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import Step, parse
 from tests.conftest import variant
 
 TOKEN, CONSENSUS = 5.0, 6.0

@@ -8,11 +8,11 @@ from aisexec.icmap import text, u32
 from aisexec.services.fencing.fence_topology import REQUEST_KEY
 from aisexec.services.fencing.unfencing import CHECK_INTERVAL
 from aisexec.services.ledger.engine import Ledger
-from aisexec.sim.cluster.history import Violation
-from aisexec.sim.plans.plan import Votes
-from aisexec.sim.services.amf import unfenced
-from aisexec.sim.services.amf.fenced import device_keys
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.plans.plan import Votes
+from aisexec_tools.sim.services.amf import unfenced
+from aisexec_tools.sim.services.amf.fenced import device_keys
 from tests.harness.failover import Failover
 from tests.sim.test_amf_fencing import WEB, events, three, two
 

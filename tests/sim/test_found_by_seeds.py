@@ -2,9 +2,9 @@
 
 import pytest
 
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
 
 SEEDS = 1000

@@ -5,9 +5,9 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.data.ckpt.engine import Ckpt
 from aisexec.services.data.msg.engine import Msg
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
 
 TWO = """
 seed 1

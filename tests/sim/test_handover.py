@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.ledger.engine import Ledger
-from aisexec.sim.cluster.history import Answered, Called, History
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
+from aisexec_tools.sim.cluster.history import Answered, Called, History
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import parse
 
 LOCKED = """
 seed 1

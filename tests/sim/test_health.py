@@ -13,9 +13,9 @@ from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec_ipc.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.amf import command
+from aisexec_tools.common.health import takeover_delay
 from tests.harness.failover import NAMES, Failover
-from tools.amf import command
-from tools.health import takeover_delay
 
 WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"

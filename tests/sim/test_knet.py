@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.sim.cluster.history import Regular
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.history import Regular
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import parse
 
 QUIET = """
 seed {seed}

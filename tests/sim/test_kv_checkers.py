@@ -2,11 +2,11 @@
 
 import pytest
 
-from aisexec.sim.cluster.history import Violation
-from aisexec.sim.services.kv import CHECKERS, growing, kept, leases, linearizable, serving, watches
-from aisexec.sim.services.kv.calls import Call, Observed, Received
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Entry, Error, Event, Failure, Found
+from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.services.kv import CHECKERS, growing, kept, leases, linearizable, serving, watches
+from aisexec_tools.sim.services.kv.calls import Call, Observed, Received
 
 FIRST, SECOND = Entry(b"k", b"1", 2, 2, 1, 0), Entry(b"k", b"2", 2, 3, 2, 0)
 LEASED = FIRST._replace(lease=7)

@@ -4,13 +4,13 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.data.kv.engine import KeyValue, Phase
-from aisexec.sim.checkers.registry import ALL
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.plans.step import Step
-from aisexec.sim.services.kv.recorded import observed
 from aisexec_ipc import kv
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
+from aisexec_tools.sim.checkers.registry import ALL
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.plans.step import Step
+from aisexec_tools.sim.services.kv.recorded import observed
 from tests.conftest import variant
 
 HEAD = """

@@ -6,13 +6,13 @@ import pytest
 
 from aisexec.config.explain import check_report, store_report
 from aisexec.config.store_pause import FENCE_TIME, longest_pause
-from aisexec.sim.cluster.clients import PROGRAMS
-from aisexec.sim.rehearsal import guard
-from aisexec.sim.rehearsal.files import File, Files
-from aisexec.sim.rehearsal.fixture import RehearsedCluster
-from aisexec.sim.rehearsal.model import _each, read
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_tools.sim.cluster.clients import PROGRAMS
+from aisexec_tools.sim.rehearsal import guard
+from aisexec_tools.sim.rehearsal.files import File, Files
+from aisexec_tools.sim.rehearsal.fixture import RehearsedCluster
+from aisexec_tools.sim.rehearsal.model import _each, read
 from tests.conftest import variant
 from tests.harness.config_file import section
 from tests.harness.simulated import Client, Cluster

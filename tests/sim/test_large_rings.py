@@ -1,10 +1,10 @@
-"""Membership changes in large rings. For larger ones, run `python -m aisexec.sim.cluster.large 32 64`."""
+"""Membership changes in large rings. `make sim` runs larger ones."""
 
 from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.cluster.large import allowed, measure
+from aisexec_tools.sim.cluster.large import allowed, measure
 from tests.conftest import variant
 
 

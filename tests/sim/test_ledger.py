@@ -15,11 +15,11 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.leases import LEDGER_FILE
 from aisexec.services.ledger.messages import Claim, Use
 from aisexec.services.ledger.term import Knowledge
-from aisexec.sim.cluster.history import Answered, Notified
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Answered, Notified
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"

@@ -8,8 +8,8 @@ from aisexec.config.types.cluster import NOTHING
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 from tests.sim.test_what_still_runs import AGENT, PROGRAM, service, started
 

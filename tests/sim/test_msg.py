@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.msg import once
-from aisexec.sim.services.msg.reads import read
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.msg import once
+from aisexec_tools.sim.services.msg.reads import read
 from tests.sim.mutation_plans import SHOWS
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.checkers.registry import ALL, Checker
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import PROFILES, make_plan
-from aisexec.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.checkers.registry import ALL, Checker
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import PROFILES, make_plan
+from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
 from tests.sim.mutation_plans import EVENTS_MAX, SEEDS, SHOWS, plans, property_of, small_plan
 

@@ -12,10 +12,10 @@ from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.ledger.engine import Ledger
-from aisexec.sim.checkers.registry import ALL
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf import cluster as workload
+from aisexec_tools.sim.checkers.registry import ALL
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf import cluster as workload
 
 ONE_HOLDER = [checker for checker in ALL if "judge" in checker.__code__.co_names]
 THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"

@@ -12,14 +12,14 @@ from xml.etree import ElementTree
 
 import pytest
 
-from aisexec.sim.cluster.history import ProgramView, Regular
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.views import picture as picture_module
-from aisexec.sim.views.markup import element, words
-from aisexec.sim.views.picture import PLOT, Picture, svg, tick_step
-from aisexec.sim.views.picture_page import LAYERS, SCRIPT, html
 from aisexec.totem.types import RingId
+from aisexec_tools.sim.cluster.history import ProgramView, Regular
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.views import picture as picture_module
+from aisexec_tools.sim.views.markup import element, words
+from aisexec_tools.sim.views.picture import PLOT, Picture, svg, tick_step
+from aisexec_tools.sim.views.picture_page import LAYERS, SCRIPT, html
 from tests.sim.runs import PLAN, hand_made
 
 SVG = "{http://www.w3.org/2000/svg}"

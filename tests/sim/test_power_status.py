@@ -8,12 +8,12 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
-from aisexec.sim.cluster.fence_devices import HANGS
-from aisexec.sim.rehearsal.failures import Failure
-from aisexec.sim.rehearsal.files import File, Files
-from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
 from aisexec.totem.settings import Settings
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.fence_devices import HANGS
+from aisexec_tools.sim.rehearsal.failures import Failure
+from aisexec_tools.sim.rehearsal.files import File, Files
+from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.harness.failover import Failover
 from tests.sim.test_rehearsal import cluster as rehearsed
 

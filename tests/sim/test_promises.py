@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim.checkers.registry import ALL, Checker
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.checkers.registry import ALL, Checker
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
 from tests.harness.pages import ROOT
 from tests.harness.promises import MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked

@@ -7,11 +7,11 @@ import pytest
 from aisexec.services.base.service import Service
 from aisexec.services.corosync.cpg.engine import Cpg
 from aisexec.services.data.ckpt.engine import Ckpt
-from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.registry import ALL
-from aisexec.sim.cluster.history import Regular, Synchronised
-from aisexec.sim.cluster.run import Simulation
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.checkers.registry import ALL
+from aisexec_tools.sim.cluster.history import Regular, Synchronised
+from aisexec_tools.sim.cluster.run import Simulation
+from aisexec_tools.sim.plans.plan import parse
 
 STUCK_FROM, STUCK_UNTIL = 4.0, 24.0
 

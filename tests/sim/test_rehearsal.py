@@ -10,16 +10,16 @@ from textwrap import indent
 import pytest
 
 from aisexec.config.explain import check_report
-from aisexec.sim.rehearsal.arguments import durations, switches
-from aisexec.sim.rehearsal.edits import edited
-from aisexec.sim.rehearsal.failures import Failure, single
-from aisexec.sim.rehearsal.files import DUMMY_AMF, File, Files
-from aisexec.sim.rehearsal.model import read
-from aisexec.sim.rehearsal.rehearsal import Rehearsal
-from aisexec.sim.rehearsal.report import data, report
-from aisexec.sim.rehearsal.scenario import Run, Scenario, Setting, perform
-from aisexec.sim.views.picture import svg
-from aisexec.sim.views.trace import trace
+from aisexec_tools.sim.rehearsal.arguments import durations, switches
+from aisexec_tools.sim.rehearsal.edits import edited
+from aisexec_tools.sim.rehearsal.failures import Failure, single
+from aisexec_tools.sim.rehearsal.files import DUMMY_AMF, File, Files
+from aisexec_tools.sim.rehearsal.model import read
+from aisexec_tools.sim.rehearsal.rehearsal import Rehearsal
+from aisexec_tools.sim.rehearsal.report import data, report
+from aisexec_tools.sim.rehearsal.scenario import Run, Scenario, Setting, perform
+from aisexec_tools.sim.views.picture import svg
+from aisexec_tools.sim.views.trace import trace
 
 PAGE = (Path(__file__).parents[2] / "docs" / "operating" / "rehearsing.md").read_text()
 

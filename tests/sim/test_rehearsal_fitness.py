@@ -2,9 +2,9 @@
 
 import pytest
 
-from aisexec.sim.rehearsal.failures import Failure, single
-from aisexec.sim.rehearsal.model import read
-from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
+from aisexec_tools.sim.rehearsal.failures import Failure, single
+from aisexec_tools.sim.rehearsal.model import read
+from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.sim.test_rehearsal import cluster
 
 AMF = """\

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.rehearsal.failures import Failure, single
-from aisexec.sim.rehearsal.model import model_of
-from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
+from aisexec_tools.sim.rehearsal.failures import Failure, single
+from aisexec_tools.sim.rehearsal.model import model_of
+from aisexec_tools.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.sim.test_amf_placement import conf
 from tests.sim.test_rehearsal import cluster
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.cluster.history import Delivered, Reconfigured, Record
-from aisexec.sim.cluster.run import Result, run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import Plan, PlanError, Step
+from aisexec_tools.sim.cluster.history import Delivered, Reconfigured, Record
+from aisexec_tools.sim.cluster.run import Result, run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import Plan, PlanError, Step
 
 NODES = (1, 2, 3)
 TOKEN = 1.0

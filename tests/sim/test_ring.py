@@ -2,9 +2,9 @@
 
 import pytest
 
-from aisexec.sim.cluster.history import TokenHeld
-from aisexec.sim.cluster.token_watch import HOLD_THRESHOLD
 from aisexec.totem._reception import holds_token
+from aisexec_tools.sim.cluster.history import TokenHeld
+from aisexec_tools.sim.cluster.token_watch import HOLD_THRESHOLD
 from tests.harness.simulated import formed
 
 ALL = (1, 2, 3)

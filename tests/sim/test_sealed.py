@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from aisexec.sim.cluster.history import Delivered, Regular
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import parse
+from aisexec_tools.sim.cluster.history import Delivered, Regular
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import parse
 
 PLAN = """
 seed 1

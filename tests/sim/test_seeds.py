@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import PROFILES, make_plan
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.registry import SERVICES
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import PROFILES, make_plan
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.registry import SERVICES
 
 CHUNK = 5
 MIXED = 30

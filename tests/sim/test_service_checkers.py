@@ -9,10 +9,16 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
-from aisexec.sim.checkers import answers, left_behind, newcomers, one_moment, references
-from aisexec.sim.checkers.registry import ALL, Checker
-from aisexec.sim.cluster import notifier
-from aisexec.sim.cluster.history import (
+from aisexec.totem.types import RingId
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.health import Health, ServiceHealth
+from aisexec_ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
+from aisexec_tools.sim.checkers import answers, left_behind, newcomers, one_moment, references
+from aisexec_tools.sim.checkers.registry import ALL, Checker
+from aisexec_tools.sim.cluster import notifier
+from aisexec_tools.sim.cluster.history import (
     Answered,
     Called,
     Connected,
@@ -33,24 +39,18 @@ from aisexec.sim.cluster.history import (
     Transitional,
     Violation,
 )
-from aisexec.sim.cluster.programs import IN_MAINTENANCE
-from aisexec.sim.plans.plan import Votes
-from aisexec.sim.services import amf, ckpt, clm, evs, evt, lck, msg
-from aisexec.sim.services.amf.snapshot import AmfSnapshot
-from aisexec.sim.services.ckpt import failover
-from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
-from aisexec.sim.services.clm.snapshot import ViewSnapshot
-from aisexec.sim.services.evs.snapshot import GroupsSnapshot
-from aisexec.sim.services.evt.snapshot import ChannelSnapshot, EventsSnapshot
-from aisexec.sim.services.lck.snapshot import LocksSnapshot, ResourceSnapshot
-from aisexec.sim.services.msg.keys import PARTITION
-from aisexec.sim.services.msg.snapshot import QueueSnapshot, QueuesSnapshot
-from aisexec.totem.types import RingId
-from aisexec_ipc.errors import CsError
-from aisexec_ipc.health import Health, ServiceHealth
-from aisexec_ipc.layouts.ckpt import CkptAttributes
-from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
-from aisexec_ipc.layouts.sa import TIME_END, pack_name
+from aisexec_tools.sim.cluster.programs import IN_MAINTENANCE
+from aisexec_tools.sim.plans.plan import Votes
+from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
+from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
+from aisexec_tools.sim.services.ckpt import failover
+from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
+from aisexec_tools.sim.services.clm.snapshot import ViewSnapshot
+from aisexec_tools.sim.services.evs.snapshot import GroupsSnapshot
+from aisexec_tools.sim.services.evt.snapshot import ChannelSnapshot, EventsSnapshot
+from aisexec_tools.sim.services.lck.snapshot import LocksSnapshot, ResourceSnapshot
+from aisexec_tools.sim.services.msg.keys import PARTITION
+from aisexec_tools.sim.services.msg.snapshot import QueueSnapshot, QueuesSnapshot
 
 A, B = (1, 0), (2, 0)
 LONE = {A: RingId(1, 5), B: RingId(2, 5)}

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.cluster.history import Ended, History, Violation
-from aisexec.sim.cluster.run import Result, run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import NetworkProfile, Plan, Step, parse
-from aisexec.sim.plans.shrink import Shrinker, failure, summary
+from aisexec_tools.sim.cluster.history import Ended, History, Violation
+from aisexec_tools.sim.cluster.run import Result, run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Step, parse
+from aisexec_tools.sim.plans.shrink import Shrinker, failure, summary
 
 NOISE = tuple(Step(float(i), "send", ("1", "1001", "10", "100")) for i in range(40))
 PLAN = Plan(

@@ -15,12 +15,12 @@ from aisexec.services.ledger.memory import Memory
 from aisexec.services.ledger.messages import Absence, BeginTerm, Hello, Record, TermId
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term
 from aisexec.services.ledger.voters import VoterSet
-from aisexec.sim.cluster.history import Notified
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf import cluster as workload
-from aisexec.sim.services.amf import one_active
-from aisexec.sim.services.lck import exclusion
+from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf import cluster as workload
+from aisexec_tools.sim.services.amf import one_active
+from aisexec_tools.sim.services.lck import exclusion
 
 COMMAND = """
 seed 1

@@ -10,9 +10,9 @@ from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import state
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.plan import parse
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"

@@ -12,14 +12,14 @@ import pytest
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.corosync.cpg.joinlist import MCAST, PROCLEAVE, SERVICE
-from aisexec.sim.cluster.history import Delivered, Mark, ProgramDelivered, ProgramSent, Submitted
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.views import moments as moments_module
-from aisexec.sim.views.moments import moments
-from aisexec.sim.views.names import Names
-from aisexec.sim.views.spans import SYNCHRONISED, SYNCHRONISING, fault_spans, paused, state_spans
-from aisexec.sim.views.trace import COLUMN_MAX, trace
+from aisexec_tools.sim.cluster.history import Delivered, Mark, ProgramDelivered, ProgramSent, Submitted
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.views import moments as moments_module
+from aisexec_tools.sim.views.moments import moments
+from aisexec_tools.sim.views.names import Names
+from aisexec_tools.sim.views.spans import SYNCHRONISED, SYNCHRONISING, fault_spans, paused, state_spans
+from aisexec_tools.sim.views.trace import COLUMN_MAX, trace
 from tests.sim.runs import LATER, PLAN, RING, hand_made, log
 
 
@@ -211,7 +211,7 @@ def test_traces_are_equal_whatever_the_hash_seed(tmp_path: Path) -> None:
     traces = []
     for hash_seed in ("0", "1", "4242"):
         file = tmp_path / f"trace{hash_seed}"
-        command = [sys.executable, "-m", "aisexec.sim", "--seed", "17", "--nodes", "6", "--no-shrink"]
+        command = [sys.executable, "-m", "aisexec_tools.sim", "--seed", "17", "--nodes", "6", "--no-shrink"]
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "LC_ALL": "C"}
         pages = ["--trace", str(file), "--picture", str(tmp_path / f"{hash_seed}.html")]
         done = subprocess.run([*command, *pages], env=environment, capture_output=True, timeout=600)

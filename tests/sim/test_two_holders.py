@@ -17,14 +17,14 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
 from aisexec.services.ledger.term import Ring, begin_term
 from aisexec.services.ledger.voters import VoterSet
-from aisexec.sim.cluster import agents
-from aisexec.sim.cluster.history import Notified
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf import cluster as workload
-from aisexec.sim.services.amf import one_active
 from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster import agents
+from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.amf import cluster as workload
+from aisexec_tools.sim.services.amf import one_active
 from tests.sim.test_amf_fencing import three, two
 from tests.sim.test_amf_stops import FENCE, started, where
 from tests.sim.test_fence_levels import ledger, levels

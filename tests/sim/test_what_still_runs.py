@@ -9,8 +9,8 @@ import pytest
 from aisexec.config.types.cluster import NOTHING
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.ledger.engine import Ledger
-from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
 from tests.harness import failover
 from tests.harness.failover import Failover, described
 

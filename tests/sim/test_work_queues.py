@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.checkers.calls import snapshots_of
-from aisexec.sim.cluster.run import run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.msg.deliveries import deliveries
+from aisexec_tools.sim.checkers.calls import snapshots_of
+from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import parse
+from aisexec_tools.sim.services.msg.deliveries import deliveries
 
 UNREAD = """
 seed 1

@@ -6,11 +6,11 @@ import pytest
 
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.ledger.engine import Ledger
-from aisexec.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
-from aisexec.sim.cluster.run import Simulation, run
-from aisexec.sim.plans.faults import make_plan
-from aisexec.sim.plans.plan import PlanError, parse
-from aisexec.sim.services.lck import jobs_once
+from aisexec_tools.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
+from aisexec_tools.sim.cluster.run import Simulation, run
+from aisexec_tools.sim.plans.faults import make_plan
+from aisexec_tools.sim.plans.plan import PlanError, parse
+from aisexec_tools.sim.services.lck import jobs_once
 
 
 def text(nodes: int, steps: str, *, before: str = "", quorum: str = "", heal: float = 12) -> str:

@@ -43,7 +43,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.votes",
     },
     # This command reads and writes the daemon's files, even when no daemon runs.
-    "tools.stored": {
+    "aisexec_tools.common.stored": {
         "aisexec.config",
         "aisexec.journal",
         "aisexec.host",
@@ -51,43 +51,43 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.kv",
         "aisexec_ipc.layouts",
         "libais",
-        "tools.tables",
+        "aisexec_tools.common.tables",
     },
     # These commands read the fence devices as the daemon does, even when no daemon runs.
-    "tools.amf.fence_commands": {
-        "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "tools.amf",
+    "aisexec_tools.amf.fence_commands": {
+        "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "aisexec_tools.amf",
     },
     # This command runs the alerts as the daemon does.
-    "tools.aisctl.alert": {"aisexec.config", "aisexec.services", "aisexec_guard", "libais", "tools.aisctl"},
-    "tools.amf.fence_test": {
+    "aisexec_tools.aisctl.alert": {"aisexec.config", "aisexec.services", "aisexec_guard", "libais", "aisexec_tools.aisctl"},
+    "aisexec_tools.amf.fence_test": {
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
         "aisexec.services.base.programs",
     },
     # The importers write configuration, and need the daemon's defaults for it.
-    "tools.amf.importing": {
+    "aisexec_tools.importing": {
         "aisexec.config", "aisexec.config.types.cluster", "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
     },
     # The fixtures start daemons, and choose the one that a client connects to.
-    "tools.testing": {
+    "aisexec_tools.testing": {
         "aisexec.config", "aisexec_ipc.addresses", "aisexec_ipc.blackbox",
-        "libais", "tools.lab",
+        "libais", "aisexec_tools.lab",
     },
     # The gateway passes many calls at once to the daemon, without the client library's layers.
-    "tools.gateway": {
+    "aisexec_tools.gateway": {
         "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",
         "aisexec_ipc.waiting",
     },
     # This command runs the simulator.
-    "tools.aisctl.rehearse": {"aisexec.sim.rehearsal", "tools.aisctl"},
+    "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.
     **{
-        f"tools.aisctl.{name}": {
+        f"aisexec_tools.aisctl.{name}": {
             "aisexec.checking", "aisexec.config", "aisexec.host.config_files", "aisexec.keygen",
             "aisexec.net.interfaces", "aisexec.services.configuration.distribution.codec",
             "aisexec.services.configuration.distribution.limits", "aisexec.services.configuration.distribution.messages",
-            "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "tools.aisctl",
+            "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes")
     },
@@ -126,7 +126,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec_ipc.ratelimit", "aisexec_ipc.layout"},
     "aisexec.services": {"aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
     "aisexec.node": {"aisexec.journal", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
-    "aisexec.sim": {
+    "aisexec_tools.sim": {
         "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",
         "aisexec.journal",
@@ -148,11 +148,11 @@ MAY_IMPORT: dict[str, set[str]] = {
         *BORDER,
     },
     # The rehearsal reads the user's configuration files.
-    "aisexec.sim.rehearsal": {
+    "aisexec_tools.sim.rehearsal": {
         "aisexec.config",
         "aisexec.node",
         "aisexec.services",
-        "aisexec.sim",
+        "aisexec_tools.sim",
         "aisexec.totem",
         *SHARED,
         *BORDER,
@@ -395,15 +395,15 @@ def test_imports_of_compiled_modules_are_seen() -> None:
 
 
 COMMANDS_OF_SIM = (
-    "aisexec.sim.main",
-    "aisexec.sim.rehearsal.main",
-    "aisexec.sim.__main__",
-    "aisexec.sim.cluster.large",
+    "aisexec_tools.sim.main",
+    "aisexec_tools.sim.rehearsal.main",
+    "aisexec_tools.sim.__main__",
+    "aisexec_tools.sim.cluster.large",
 )
 
 
 @pytest.mark.parametrize(
-    "module", sorted({name for name in SOURCES if within(name, ("aisexec.sim",))} - set(COMMANDS_OF_SIM))
+    "module", sorted({name for name in SOURCES if within(name, ("aisexec_tools.sim",))} - set(COMMANDS_OF_SIM))
 )
 def test_a_simulated_cluster_depends_on_its_plan_alone(module: str) -> None:
     """Randomness comes from random.Random(seed), and only the commands do I/O."""

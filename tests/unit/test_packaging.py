@@ -66,7 +66,7 @@ def test_commands_exist(setup: configparser.ConfigParser) -> None:
     assert len(scripts) >= 3
     for script in scripts:
         module, function = script.split("=")[1].strip().split(":")
-        imported = importlib.import_module(module.replace("aisexec_tools", "tools"))
+        imported = importlib.import_module(module)
         assert callable(getattr(imported, function))
     for script in setup["options"]["scripts"].split():
         assert (ROOT / script).read_text().startswith("#!/usr/bin/env python3\n")

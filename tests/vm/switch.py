@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from aisexec_tools.lab import Namespace
 from tests.harness.inside import inside_namespace
-from tools.lab import Namespace
 
 SUBNETS = ("192.0.2", "198.51.100")
 """The networks of eth0 and eth1. The first is that of the manual's examples. The host is .254 in both."""

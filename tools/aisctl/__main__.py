@@ -2,6 +2,6 @@
 
 import sys
 
-from .main import main
+from aisexec_tools.aisctl.main import main
 
 sys.exit(main())

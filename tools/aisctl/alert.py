@@ -36,8 +36,7 @@ from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.child import INHERITED_VARIABLES
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import OUTPUT_MAX
-
-from . import output
+from aisexec_tools.aisctl import output
 
 AGENT_COMMANDS: Final = Path(libais.__file__).parent / "ocf" / "bin"
 

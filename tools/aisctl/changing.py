@@ -11,10 +11,9 @@ from typing import Any
 from aisexec.config.secrets import NOT_SHOWN, may_be_secret
 from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
-
-from . import output
-from .files_client import Files
-from .output import CommandError
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.files_client import Files
+from aisexec_tools.aisctl.output import CommandError
 
 
 @dataclass(frozen=True)

@@ -15,12 +15,11 @@ from aisexec.config.load import Loaded, as_text, file_paths
 from aisexec.config.paths import config_path
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import Outcome, Result, State
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply, submit
+from aisexec_tools.aisctl.files_client import Files
+from aisexec_tools.aisctl.output import CommandError
 from libais import errors
-
-from . import output
-from .changing import Proposal, confirm_and_apply, submit
-from .files_client import Files
-from .output import CommandError
 
 FILE: Final = click.Path(dir_okay=False, allow_dash=True)
 

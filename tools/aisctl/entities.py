@@ -16,14 +16,13 @@ from typing import Any, Final
 
 import click
 
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.output import CommandError, F
+from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT, CONNECT_TIMEOUT, is_done, wait_for
+from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
 from libais.errors import CsError, CsException, NotExistError
-
-from ..amf.admin_commands import COMMAND_TIMEOUT, CONNECT_TIMEOUT, is_done, wait_for
-from ..health import NodeHealth, read_health
-from . import output
-from .output import CommandError, F
 
 COMPLETION_TIMEOUT: Final = 1.0
 """Seconds that a press of the tab key waits for the daemon."""

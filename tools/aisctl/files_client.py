@@ -8,9 +8,8 @@ from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.limits import PACKED_FILES_BYTES_MAX
 from aisexec.services.configuration.distribution.messages import SOCKET, Change, Outcome, Query, State
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_tools.aisctl.output import CommandError
 from libais._common.handle import ServiceHandle
-
-from .output import CommandError
 
 T = TypeVar("T")
 

@@ -16,11 +16,10 @@ import click
 from aisexec.config.gateway import read_gateway
 from aisexec.config.paths import config_path
 from aisexec.config.problems import Problems
-
-from ..gateway import certificates
-from ..gateway.certificates import Pair
-from . import output
-from .output import CommandError
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.gateway import certificates
+from aisexec_tools.gateway.certificates import Pair
 
 DIRECTORY: Final = "/etc/corosync/gateway"
 GROUP: Final = "aisexec-gateway"

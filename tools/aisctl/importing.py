@@ -6,8 +6,8 @@ import os
 
 import click
 
-from ..amf.importing.command import ConversionError, convert, print_amf, report
-from . import output
+from aisexec_tools.aisctl import output
+from aisexec_tools.importing.command import ConversionError, convert, print_amf, report
 
 
 @click.command()

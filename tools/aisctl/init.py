@@ -18,10 +18,17 @@ from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.host import config_files
 from aisexec.keygen import DEFAULT_SIZE
 from aisexec.net.interfaces import interface_addresses
-
-from . import output
-from .new_nodes import NAME, START, NewNode, copy_commands, default_key_path, is_host, parse_node
-from .output import CommandError
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.new_nodes import (
+    NAME,
+    START,
+    NewNode,
+    copy_commands,
+    default_key_path,
+    is_host,
+    parse_node,
+)
+from aisexec_tools.aisctl.output import CommandError
 
 TWO_NODES: Final = """\
 A node cannot tell whether its peer has crashed or only the network has failed. Services therefore move when a

@@ -14,10 +14,9 @@ import click
 
 import libais
 from aisexec_ipc import kv as wire
+from aisexec_tools.aisctl import output
 from libais import kv
 from libais.errors import AccessError, CsException, LibraryError, TimedOutError, TryAgainError
-
-from . import output
 
 CONNECT_TIMEOUT: Final = 10.0
 """Seconds to wait for a daemon that is starting."""

@@ -7,15 +7,14 @@ from collections.abc import Sequence
 
 import click
 
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.entities import Seconds, complete_node, find_node
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
+from aisexec_tools.compat.lck import print_locks, state_of
 from libais import lck
 from libais._common.sa_types import decode
 from libais.errors import NotExistError
-
-from ..lck import print_locks, state_of
-from ..lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
-from . import output
-from .entities import Seconds, complete_node, find_node
-from .output import CommandError
 
 
 def _connect() -> lck.Handle:

@@ -16,9 +16,8 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from aisexec.version import VERSION
-
-from . import output
-from .output import CommandError
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.output import CommandError
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -185,10 +184,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _as_command_error(error: Exception) -> CommandError | None:
     """Return the message and exit status for an error that commands need not catch, or None for a bug."""
+    from aisexec_tools.common.health import HealthUnavailable
+    from aisexec_tools.common.running import advice
     from libais import errors
-
-    from ..health import HealthUnavailable
-    from ..running import advice
 
     match error:
         case CommandError():

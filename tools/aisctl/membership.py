@@ -10,12 +10,11 @@ import click
 from aisexec.config.editing import CorosyncFile, EditError, add_node, remove_node, value_of, without_node
 from aisexec.config.load import file_paths
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
-
-from . import output
-from .changing import Proposal, confirm_and_apply
-from .files_client import Files
-from .new_nodes import START, copy_commands, default_key_path, parse_node
-from .output import CommandError
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
+from aisexec_tools.aisctl.files_client import Files
+from aisexec_tools.aisctl.new_nodes import START, copy_commands, default_key_path, parse_node
+from aisexec_tools.aisctl.output import CommandError
 
 
 @contextmanager

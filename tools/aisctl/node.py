@@ -7,12 +7,8 @@ from typing import Final
 
 import click
 
-from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
-
-from ..amf.admin_commands import FENCE_TIMEOUT
-from ..health import Release, read_health, takeover_delay
-from . import output
-from .entities import (
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.entities import (
     NO_FAILURE,
     Condition,
     Request,
@@ -25,8 +21,11 @@ from .entities import (
     is_settled,
     waiting_options,
 )
-from .output import CommandError
-from .status import node_lines, print_lines
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.status import node_lines, print_lines
+from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT
+from aisexec_tools.common.health import Release, read_health, takeover_delay
+from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
 
 MAINTENANCE_NOTE: Final = "maintenance"
 """The note that the daemon puts on the cluster or a node in maintenance mode."""
@@ -149,7 +148,7 @@ def fence(node: str, timeout: float) -> None:
             fence: fence_ipmilan username=admin password_script=/etc/corosync/ipmi
         }
     """
-    from ..amf import fence_commands
+    from aisexec_tools.amf import fence_commands
 
     name = find_node(node).name
     output.confirm(f"{name} will be switched off without a shutdown, and loses unsaved data. Fence it?")
@@ -171,7 +170,7 @@ def fence_test(node: str | None) -> None:
 
     The exit status is 1 if a device fails or reports a member as off, or if the named node has no device.
     """
-    from ..amf import fence_commands
+    from aisexec_tools.amf import fence_commands
 
     tests, problem = fence_commands.fence_test(node)
     document = {"tests": [{**one._asdict(), "outcome": one.outcome.value} for one in tests]}

@@ -26,7 +26,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from ..tables import aligned
+from aisexec_tools.common.tables import aligned
 
 OK: Final = 0
 FAILED: Final = 1

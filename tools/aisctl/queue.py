@@ -9,12 +9,11 @@ from typing import Any
 
 import click
 
+from aisexec_tools.aisctl import output
+from aisexec_tools.compat import msg as tables
 from libais import msg
 from libais._common.sa_types import decode
 from libais.errors import NotExistError
-
-from .. import msg as tables
-from . import output
 
 
 @contextmanager

@@ -8,9 +8,8 @@ from typing import Any, Final
 
 import click
 
-from aisexec.sim.rehearsal import options
-
-from . import output
+from aisexec_tools.aisctl import output
+from aisexec_tools.sim.rehearsal import options
 
 OLD_NAME: Final = "aisexec-rehearse"
 SHARED: Final = ("help", "version", "json")
@@ -43,7 +42,7 @@ def _help() -> str:
 )
 @output.json_option
 def rehearse(**values: Any) -> int:
-    from aisexec.sim.rehearsal import main
+    from aisexec_tools.sim.rehearsal import main
 
     try:
         return main.rehearse(argparse.Namespace(**values, json=output.wants_json()))

@@ -24,10 +24,9 @@ from aisexec.config.files import read_file
 from aisexec.config.load import load
 from aisexec.config.paths import config_path
 from aisexec.version import VERSION
-
-from . import output
-from .output import CommandError
-from .redaction import Redactor
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.redaction import Redactor
 
 REPORT_LOG_BYTES_MAX: Final = 8 << 20
 """A report has this much of the end of each log."""

@@ -8,14 +8,8 @@ from typing import Any, Final
 
 import click
 
-from libais.amf_admin import Admin, Entity, Handle, Operation, Presence, Row
-
-from ..amf.admin_commands import places_of
-from ..amf.history import HISTORY_HEAD, history_table
-from ..amf.status import ABSENT_NOTE, role_of
-from ..health import read_health
-from . import output
-from .entities import (
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.entities import (
     NO_FAILURE,
     Request,
     active_nodes,
@@ -29,8 +23,13 @@ from .entities import (
     short_name,
     waiting_options,
 )
-from .output import CommandError
-from .status import Line, print_lines, service_lines
+from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.status import Line, print_lines, service_lines
+from aisexec_tools.amf.admin_commands import places_of
+from aisexec_tools.amf.history import HISTORY_HEAD, history_table
+from aisexec_tools.amf.status import ABSENT_NOTE, role_of
+from aisexec_tools.common.health import read_health
+from libais.amf_admin import Admin, Entity, Handle, Operation, Presence, Row
 
 STATES: Final = {
     Presence.UNINSTANTIATED: "stopped",

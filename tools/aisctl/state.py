@@ -11,13 +11,13 @@ from typing import Any
 import click
 
 from aisexec_ipc.state_keys import format_nodes
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl.status import advice_lines
+from aisexec_tools.common import stored
+from aisexec_tools.common.health import read_health
+from aisexec_tools.compat import state
 from libais import cmap
 from libais._common.sa_types import decode
-
-from .. import state, stored
-from ..health import read_health
-from . import output
-from .status import advice_lines
 
 backup_file = click.Path(dir_okay=False, readable=False)
 file_option = click.option("--file", type=backup_file, help="Read this backup, not the node's state.")

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
-from ..amf.status import ago
-from ..health import (
+from aisexec_tools.aisctl import output
+from aisexec_tools.amf.status import ago
+from aisexec_tools.common.health import (
     ClusterHealth,
     DurableHealth,
     Health,
@@ -20,7 +21,6 @@ from ..health import (
     ServiceHealth,
     read_health,
 )
-from . import output
 
 if TYPE_CHECKING:
     from rich.text import Text

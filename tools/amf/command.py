@@ -16,14 +16,7 @@ from enum import IntEnum
 from typing import NoReturn
 
 from aisexec.version import VERSION
-from libais import amf_admin
-from libais.amf_admin import Entity, Operation, RefusedError, Row
-from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
-
-from ..health import ClusterHealth, takeover_delay
-from ..running import advice
-from ..tables import print_table
-from .admin_commands import (
+from aisexec_tools.amf.admin_commands import (
     ADMIN_COMMANDS,
     COMMAND_TIMEOUT,
     CONNECT_TIMEOUT,
@@ -33,8 +26,14 @@ from .admin_commands import (
     places_of,
     wait_for,
 )
-from .history import HISTORY_HEAD, history_table
-from .status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
+from aisexec_tools.amf.history import HISTORY_HEAD, history_table
+from aisexec_tools.amf.status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
+from aisexec_tools.common.health import ClusterHealth, takeover_delay
+from aisexec_tools.common.running import advice
+from aisexec_tools.common.tables import print_table
+from libais import amf_admin
+from libais.amf_admin import Entity, Operation, RefusedError, Row
+from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
 
 OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY = 0, 1, 64, 69, 75
 """Exit statuses. The last three come from sysexits.h."""
@@ -121,11 +120,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if parsed.action == "check":
             return check(parsed.file)
         if parsed.action == "import":
-            from .importing.command import main as import_file
+            from aisexec_tools.importing.command import main as import_file
 
             return import_file(parsed.file)
         if parsed.action == "fence-test":
-            from .fence_commands import TEST_HEAD, device_table, fence_test
+            from aisexec_tools.amf.fence_commands import TEST_HEAD, device_table, fence_test
 
             tests, problem = fence_test(parsed.node)
             print_table(TEST_HEAD, device_table(tests))
@@ -310,7 +309,7 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 
 def fence(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     """Fence a node, and wait until that has succeeded or failed."""
-    from . import fence_commands
+    from aisexec_tools.amf import fence_commands
 
     return fail(problem) if (problem := fence_commands.fence(amf, parsed.node, parsed.timeout)) else OK
 

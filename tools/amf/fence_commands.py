@@ -11,10 +11,9 @@ from typing import Final
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.load import load
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState, Target
+from aisexec_tools.amf.fence_test import DeviceTest, Outcome, check_devices
 from libais import amf_admin, cmap
 from libais.errors import CsException, NotExistError
-
-from .fence_test import DeviceTest, Outcome, check_devices
 
 POLL_INTERVAL: Final = 0.1
 

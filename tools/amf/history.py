@@ -6,9 +6,8 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from aisexec_tools.common.repeated import collapse_repeats
 from libais.amf_admin import Row
-
-from ..repeated import collapse_repeats
 
 HISTORY_HEAD: Final = ("TIME", "SERVICE", "NODE", "WHAT")
 

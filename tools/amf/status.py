@@ -8,12 +8,11 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from aisexec_tools.common.health import ClusterHealth, Health, NodeState, abbreviate
+from aisexec_tools.common.tables import aligned
 from libais import cmap
 from libais.amf_admin import Admin, Entity, HaState, Operational, Presence, Row
 from libais.errors import CsException
-
-from ..health import ClusterHealth, Health, NodeState, abbreviate
-from ..tables import aligned
 
 FINE, DEGRADED, DOWN = 0, 1, 2
 """Exit statuses of `aisexec-amf status`."""

@@ -1,7 +1,7 @@
-"""Run aisexec-bench from a checkout with `python -m tools.bench`."""
+"""Run aisexec-bench from a checkout with `python -m aisexec_tools.bench`."""
 
 import sys
 
-from .command import main
+from aisexec_tools.bench.command import main
 
 sys.exit(main())

@@ -10,9 +10,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from aisexec_tools.bench.figures import BenchError
 from libais import linking
-
-from .figures import BenchError
 
 SOURCES = Path(__file__).resolve().parent / "client"
 AIS_SOURCES = SOURCES.parent / "ais"

@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
+from aisexec_tools.bench.build import ais_client
+from aisexec_tools.bench.executives import running
+from aisexec_tools.bench.figures import BenchError
+from aisexec_tools.bench.screen import Screen
 from libais import evs, msg
-
-from .build import ais_client
-from .executives import running
-from .figures import BenchError
-from .screen import Screen
 
 COLUMNS = ("call", "bytes", "calls/s", "MB/s", "CPU us/call", "p50 us", "p99 us", "p99.9 us", "longest us")
 

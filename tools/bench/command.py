@@ -11,14 +11,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from .build import client_command
-from .calls import SERVICES, Sizes, listen_for_peer, measure_calls
-from .executives import Executive, choose, running
-from .figures import BenchError, Result
-from .member import Member
-from .profiling import Profile
-from .screen import Screen
-from .wire import HEAD_SIZE, SIZE_MAX, Mode, Senders
+from aisexec_tools.bench.build import client_command
+from aisexec_tools.bench.calls import SERVICES, Sizes, listen_for_peer, measure_calls
+from aisexec_tools.bench.executives import Executive, choose, running
+from aisexec_tools.bench.figures import BenchError, Result
+from aisexec_tools.bench.member import Member
+from aisexec_tools.bench.profiling import Profile
+from aisexec_tools.bench.screen import Screen
+from aisexec_tools.bench.wire import HEAD_SIZE, SIZE_MAX, Mode, Senders
 
 SIZES = (64, 320, 1600, 8000, 40_000, 200_000, 1_000_000)
 LATENCY_SIZE = 64

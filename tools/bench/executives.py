@@ -8,7 +8,7 @@ import signal
 from pathlib import Path
 from typing import NamedTuple
 
-from .figures import BenchError
+from aisexec_tools.bench.figures import BenchError
 
 PROC = Path("/proc")
 TICKS = os.sysconf("SC_CLK_TCK")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Any
 
-from .wire import Mode, Report, Senders
+from aisexec_tools.bench.wire import Mode, Report, Senders
 
 NANOSECONDS = 1e9
 

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .figures import BenchError, Result, parse_result
-from .wire import Mode, Senders
+from aisexec_tools.bench.figures import BenchError, Result, parse_result
+from aisexec_tools.bench.wire import Mode, Senders
 
 SLACK = 60.0
 """Extra seconds allowed after sending, for messages in flight and for the reports."""

@@ -13,8 +13,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from .executives import Executive
-from .figures import BenchError
+from aisexec_tools.bench.executives import Executive
+from aisexec_tools.bench.figures import BenchError
 
 FILE_NAME = "profile.folded"
 """The file in its state directory to which the daemon writes the samples."""

@@ -15,11 +15,10 @@ from datetime import UTC, datetime
 
 from aisexec.config.load import load
 from aisexec_ipc.blackbox import BlackboxError, Record, Recording, read_recording, ring_path
+from aisexec_tools.corosync import console
+from aisexec_tools.corosync.console import EXIT_FAILURE, EXIT_SUCCESS, Failure
 from libais import cmap
 from libais.errors import CsException, LibraryError, NotExistError, TryAgainError
-
-from . import console
-from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure
 
 DUMP_STATE = "runtime.blackbox.dump_state"
 DUMP_FLIGHT_DATA = "runtime.blackbox.dump_flight_data"

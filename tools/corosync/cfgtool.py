@@ -7,12 +7,11 @@ from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 
 from aisexec_ipc.structure import NamedTuple
+from aisexec_tools.corosync import console
+from aisexec_tools.corosync.console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
+from aisexec_tools.corosync.stock_options import LongOptions, UsageError, number
 from libais import cfg, cmap
 from libais.errors import CsError, CsException, strerror
-
-from . import console
-from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
-from .stock_options import LongOptions, UsageError, number
 
 HELP = """\
 usage: corosync-cfgtool [-i LINK] [-b] -s | -n | -R | -L | -k NODEID | -a NODEID | -H [--force] [--json]
@@ -355,7 +354,9 @@ def print_text(line: CommandLine, text: str) -> None:
 
 
 def _reasons(handle: cfg.Handle) -> list[str]:
-    from .reload_report import reasons  # imported late because it loads the whole configuration package
+    from aisexec_tools.corosync.reload_report import (
+        reasons,  # imported late because it loads the whole configuration package
+    )
 
     return reasons(handle.executive_pid, _unapplied())
 

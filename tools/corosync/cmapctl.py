@@ -10,12 +10,11 @@ import sys
 from collections.abc import Callable, Iterator
 from enum import Enum, auto
 
+from aisexec_tools.corosync import console
+from aisexec_tools.corosync.console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
+from aisexec_tools.corosync.stock_options import Options, UsageError
 from libais import cmap
 from libais.errors import CsException, InvalidParamError, strerror
-
-from . import console
-from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
-from .stock_options import Options, UsageError
 
 HELP = """\
 usage: corosync-cmapctl [-b] [-q] [-m MAP] [--json] [ACTION] [ARGUMENT ...]

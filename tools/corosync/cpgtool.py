@@ -7,12 +7,11 @@ import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from aisexec_tools.corosync import console
+from aisexec_tools.corosync.console import EXIT_SUCCESS, Failure
+from aisexec_tools.corosync.stock_options import Options, UsageError
 from libais import cfg, cpg
 from libais.errors import CsException
-
-from . import console
-from .console import EXIT_SUCCESS, Failure
-from .stock_options import Options, UsageError
 
 HELP = """\
 usage: corosync-cpgtool [-d DELIMITER] [-e] [-n] [--json] [-h]

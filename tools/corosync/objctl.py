@@ -8,12 +8,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
+from aisexec_tools.corosync import cmapctl, console
+from aisexec_tools.corosync.console import EXIT_SUCCESS, Failure
+from aisexec_tools.corosync.stock_options import Options, UsageError
 from libais import cmap
 from libais.errors import CsException, NotExistError, strerror
-
-from . import cmapctl, console
-from .console import EXIT_SUCCESS, Failure
-from .stock_options import Options, UsageError
 
 HELP = """\
 usage: corosync-objctl [-a | -c | -w | -d | -t] [ARGUMENT ...]

@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
+from aisexec_tools.corosync.quorum_state import Member, Session, Status
 from libais.votequorum import QDEVICE_NODEID, Info, InfoFlag
-
-from .quorum_state import Member, Session, Status
 
 FLAG_WORDS = (
     (InfoFlag.TWONODE, "2Node"),

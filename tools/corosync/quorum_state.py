@@ -6,10 +6,9 @@ import socket
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 
+from aisexec_tools.corosync.connections import Connections
 from libais import cfg, cmap, quorum, votequorum
 from libais.errors import BadHandleError, CsException, NotExistError, strerror
-
-from .connections import Connections
 
 NODE_NAME_MAX = 254
 """Node names are truncated to this many bytes for display."""

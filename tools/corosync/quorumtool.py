@@ -9,13 +9,12 @@ import sys
 from collections.abc import Sequence
 from enum import Enum
 
+from aisexec_tools.corosync import console
+from aisexec_tools.corosync.quorum_report import json_nodes, json_status, nodes_text, status_text
+from aisexec_tools.corosync.quorum_state import Session, Status, ToolError, failed
+from aisexec_tools.corosync.stock_options import Options, UsageError, number
 from libais import quorum
 from libais.errors import CsError, CsException, strerror
-
-from . import console
-from .quorum_report import json_nodes, json_status, nodes_text, status_text
-from .quorum_state import Session, Status, ToolError, failed
-from .stock_options import Options, UsageError, number
 
 PROGRAM = "corosync-quorumtool"
 EXIT_FAILURE = 1
@@ -338,9 +337,9 @@ class Tool:
         """Print the prediction. Return 0 if the remaining nodes are certain to be quorate, otherwise 2."""
         if self.session.votequorum is None:
             raise ToolError("You cannot ask what happens to quorum, corosync is not using votequorum")
-        from .what_if import UnknownNodeError, consider
-        from .what_if_state import gather
-        from .what_if_words import as_json, explain
+        from aisexec_tools.corosync.what_if import UnknownNodeError, consider
+        from aisexec_tools.corosync.what_if_state import gather
+        from aisexec_tools.corosync.what_if_words import as_json, explain
 
         situation = gather(self.session)
         try:

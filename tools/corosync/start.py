@@ -12,7 +12,7 @@ import gc
 def cfgtool() -> int:
     """Run corosync-cfgtool."""
     gc.disable()
-    from .cfgtool import main
+    from aisexec_tools.corosync.cfgtool import main
 
     _resume_gc()
     return main()
@@ -21,7 +21,7 @@ def cfgtool() -> int:
 def cmapctl() -> int:
     """Run corosync-cmapctl."""
     gc.disable()
-    from .cmapctl import main
+    from aisexec_tools.corosync.cmapctl import main
 
     _resume_gc()
     return main()
@@ -30,7 +30,7 @@ def cmapctl() -> int:
 def quorumtool() -> int:
     """Run corosync-quorumtool."""
     gc.disable()
-    from .quorumtool import main
+    from aisexec_tools.corosync.quorumtool import main
 
     _resume_gc()
     return main()

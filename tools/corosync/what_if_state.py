@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from aisexec_ipc.votes import TieBreaker
+from aisexec_tools.corosync.quorum_state import Session, ToolError
+from aisexec_tools.corosync.what_if import Situation, Voter
 from libais.votequorum import InfoFlag
-
-from .quorum_state import Session, ToolError
-from .what_if import Situation, Voter
 
 
 def gather(session: Session) -> Situation:

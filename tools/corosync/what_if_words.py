@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from aisexec_ipc.votes import TieBreaker
-
-from .what_if import Reason, Side, Situation, Verdict, Voter, deciding_node
+from aisexec_tools.corosync.what_if import Reason, Side, Situation, Verdict, Voter, deciding_node
 
 
 def as_json(verdict: Verdict) -> dict[str, object]:

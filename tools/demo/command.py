@@ -22,9 +22,9 @@ from functools import partial
 from pathlib import Path
 from types import FrameType
 
-from ..lab import Network, command
-from .history import check_histories
-from .node import ROOT, DemoNode
+from aisexec_tools.demo.history import check_histories
+from aisexec_tools.demo.node import ROOT, DemoNode
+from aisexec_tools.lab import Network, command
 
 NODES = (1, 2, 3)
 STEP_TIMEOUT = 20.0

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from ..lab import Host
-from .history import History, Message
+from aisexec_tools.demo.history import History, Message
+from aisexec_tools.lab import Host
 
 ROOT = Path(__file__).resolve().parents[2]
 """The directory that contains the packages: the checkout or site-packages."""

@@ -2,6 +2,6 @@
 
 import sys
 
-from .command import main
+from aisexec_tools.gateway.command import main
 
 sys.exit(main())

@@ -15,8 +15,7 @@ from urllib.parse import urlsplit
 
 from aisexec.config.files import read_file
 from aisexec.config.gateway import TLS_KEYS, Gateway
-
-from .errors import Code, Status
+from aisexec_tools.gateway.errors import Code, Status
 
 # From linux/netlink.h, sock_diag.h and inet_diag.h.
 NETLINK_SOCK_DIAG: Final = 4

@@ -7,13 +7,12 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from aisexec_ipc import kv
-
-from . import operations
-from .calls import Call, Client, Exchange
-from .errors import NO_AUTHENTICATION, UNIMPLEMENTED, CallError
-from .messages import Fields
-from .store import Store
-from .watches import WatchStream
+from aisexec_tools.gateway import operations
+from aisexec_tools.gateway.calls import Call, Client, Exchange
+from aisexec_tools.gateway.errors import NO_AUTHENTICATION, UNIMPLEMENTED, CallError
+from aisexec_tools.gateway.messages import Fields
+from aisexec_tools.gateway.store import Store
+from aisexec_tools.gateway.watches import WatchStream
 
 ETCD_VERSION: Final = "3.5.13"
 """Clients choose paths and features by it. From this one on, Kubernetes trusts progress requests."""

@@ -6,12 +6,11 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from aisexec_ipc import kv
-
-from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError, Status
-from .limits import STREAM_REQUESTS_MAX
-from .messages import Fields
-from .operations import header_fields
-from .store import Store
+from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError, Status
+from aisexec_tools.gateway.limits import STREAM_REQUESTS_MAX
+from aisexec_tools.gateway.messages import Fields
+from aisexec_tools.gateway.operations import header_fields
+from aisexec_tools.gateway.store import Store
 
 
 class Client(Protocol):

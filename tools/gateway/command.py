@@ -2,7 +2,7 @@
 
 It listens on the URLs of kv.listen in corosync.conf. For a trial beside a running daemon:
 
-    aisexec-gateway --listen http://127.0.0.1:2379      # or: python -m tools.gateway --listen ...
+    aisexec-gateway --listen http://127.0.0.1:2379      # or: python -m aisexec_tools.gateway --listen ...
 
 AISEXEC_SOCKET_DIR selects a daemon of `aisexec --dev`. Each URL is printed once it is served; port 0 picks a
 free port. Without TLS, it admits root, its own user and the users of rights.store.
@@ -26,11 +26,10 @@ from aisexec.config.gateway import Gateway, read_gateway
 from aisexec.config.paths import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
-
-from .access import tls_context, tls_problem
-from .limits import CONNECTIONS_MAX, HANDSHAKES_MAX
-from .log import PROGRAM, log
-from .store import Store
+from aisexec_tools.gateway.access import tls_context, tls_problem
+from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX
+from aisexec_tools.gateway.log import PROGRAM, log
+from aisexec_tools.gateway.store import Store
 
 EXIT_FAILURE: Final = 1
 EXIT_CONFIG: Final = os.EX_CONFIG
@@ -71,7 +70,7 @@ def _settings(option: str | None, urls: list[str]) -> Gateway:
 def _serve(settings: Gateway) -> int:
     if not all(map(find_spec, ("h2", "google"))) or not find_spec("google.protobuf"):
         raise StartError("the packages h2 and protobuf are missing: pip install 'aisexec[gateway]'")
-    from .server import Server
+    from aisexec_tools.gateway.server import Server
 
     try:
         context = tls_context(settings) if any(one.has_tls for one in settings.listeners) else None

@@ -20,10 +20,10 @@ from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError, StreamClosedError
 from h2.settings import SettingCodes, Settings
 
-from . import limits
-from .api import BY_GRPC_PATH, Method
-from .calls import Call
-from .errors import (
+from aisexec_tools.gateway import limits
+from aisexec_tools.gateway.api import BY_GRPC_PATH, Method
+from aisexec_tools.gateway.calls import Call
+from aisexec_tools.gateway.errors import (
     BACKLOG,
     DEADLINE_EXCEEDED,
     TOO_LARGE,
@@ -34,9 +34,9 @@ from .errors import (
     Status,
     invalid,
 )
-from .log import log_rarely
-from .messages import CLASSES, Fields
-from .peer import NEVER, Peer
+from aisexec_tools.gateway.log import log_rarely
+from aisexec_tools.gateway.messages import CLASSES, Fields
+from aisexec_tools.gateway.peer import NEVER, Peer
 
 PREFACE: Final = b"PRI"
 WINDOW_BYTES: Final = 1024 * 1024

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from .errors import TOO_LARGE, TOO_MANY_REQUESTS, CallError, invalid
-from .limits import BODY_BYTES_MAX, HEADER_BYTES_MAX, IDLE_TIMEOUT, REQUEST_TIMEOUT
-from .peer import NEVER, Peer
+from aisexec_tools.gateway.errors import TOO_LARGE, TOO_MANY_REQUESTS, CallError, invalid
+from aisexec_tools.gateway.limits import BODY_BYTES_MAX, HEADER_BYTES_MAX, IDLE_TIMEOUT, REQUEST_TIMEOUT
+from aisexec_tools.gateway.peer import NEVER, Peer
 
 CHUNKS_MAX: Final = 4096
 

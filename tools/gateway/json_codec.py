@@ -10,10 +10,9 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec_ipc import kv
-
-from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError, invalid
-from .limits import JSON_REQUESTS_MAX
-from .messages import CLASSES, ENUMS, MESSAGES, Field, Fields
+from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError, invalid
+from aisexec_tools.gateway.limits import JSON_REQUESTS_MAX
+from aisexec_tools.gateway.messages import CLASSES, ENUMS, MESSAGES, Field, Fields
 
 NESTING_MAX: Final = 2 * kv.DEPTH_MAX + 2
 """Each level of a transaction is two messages deep."""

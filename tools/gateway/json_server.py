@@ -9,15 +9,15 @@ from typing import Final
 import gevent
 from gevent.event import Event
 
-from . import api, json_codec
-from .access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
-from .api import Method
-from .errors import BACKLOG, UNIMPLEMENTED, CallError, Code, Status
-from .http_reader import Head, Reader
-from .json_codec import dumps
-from .limits import STREAM_BYTES_MAX
-from .messages import Fields
-from .peer import Peer
+from aisexec_tools.gateway import api, json_codec
+from aisexec_tools.gateway.access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
+from aisexec_tools.gateway.api import Method
+from aisexec_tools.gateway.errors import BACKLOG, UNIMPLEMENTED, CallError, Code, Status
+from aisexec_tools.gateway.http_reader import Head, Reader
+from aisexec_tools.gateway.json_codec import dumps
+from aisexec_tools.gateway.limits import STREAM_BYTES_MAX
+from aisexec_tools.gateway.messages import Fields
+from aisexec_tools.gateway.peer import Peer
 
 _HTTP_STATUS: Final = {
     Code.INVALID_ARGUMENT: HTTPStatus.BAD_REQUEST,

@@ -8,9 +8,8 @@ from typing import Any, Final
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Entry, Error, Header
-
-from .errors import INVALID_SORT, OF_STORE, CallError, invalid
-from .messages import ENUMS, ONEOF, Fields
+from aisexec_tools.gateway.errors import INVALID_SORT, OF_STORE, CallError, invalid
+from aisexec_tools.gateway.messages import ENUMS, ONEOF, Fields
 
 _DESCEND: Final = ENUMS["SortOrder"].index("DESCEND")
 _BY_VALUE: Final = ENUMS["SortTarget"].index("VALUE")

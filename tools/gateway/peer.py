@@ -12,11 +12,10 @@ from typing import Any, Final
 import gevent
 
 from aisexec.config.gateway import Gateway
-
-from .errors import Status
-from .limits import HANDSHAKE_TIMEOUT, SEND_TIMEOUT, Budget
-from .messages import Fields
-from .store import Store
+from aisexec_tools.gateway.errors import Status
+from aisexec_tools.gateway.limits import HANDSHAKE_TIMEOUT, SEND_TIMEOUT, Budget
+from aisexec_tools.gateway.messages import Fields
+from aisexec_tools.gateway.store import Store
 
 RECEIVE_BYTES: Final = 64 * 1024
 SEND_BYTES: Final = 256 * 1024

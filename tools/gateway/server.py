@@ -13,15 +13,14 @@ import gevent.socket
 from gevent.server import StreamServer
 
 from aisexec.config.gateway import Gateway, Listener
-
-from .access import user_refusal
-from .errors import TOO_MANY_REQUESTS
-from .grpc_server import PREFACE, GrpcConnection
-from .json_server import serve_json
-from .limits import CONNECTIONS_MAX, HANDSHAKES_MAX, IDLE_TIMEOUT, Budget
-from .log import log_rarely
-from .peer import Peer
-from .store import Store
+from aisexec_tools.gateway.access import user_refusal
+from aisexec_tools.gateway.errors import TOO_MANY_REQUESTS
+from aisexec_tools.gateway.grpc_server import PREFACE, GrpcConnection
+from aisexec_tools.gateway.json_server import serve_json
+from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX, IDLE_TIMEOUT, Budget
+from aisexec_tools.gateway.log import log_rarely
+from aisexec_tools.gateway.peer import Peer
+from aisexec_tools.gateway.store import Store
 
 BACKLOG: Final = 1024
 TICK: Final = 0.5

@@ -16,9 +16,8 @@ from aisexec_ipc.client import Connection, IpcError, connect
 from aisexec_ipc.kv import Answer, Error, Failure, Header
 from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_ipc.waiting import GeventWaiter
-
-from .errors import OF_STORE, TOO_MANY_REQUESTS, CallError
-from .log import log
+from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
+from aisexec_tools.gateway.log import log
 
 RECONNECT_INTERVAL: Final = 0.1
 RING_FULL_PAUSE: Final = 0.001

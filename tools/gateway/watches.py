@@ -10,13 +10,12 @@ import gevent
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Failure
-
-from .calls import Client
-from .errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS, CallError, Status
-from .limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
-from .messages import ONEOF, Fields
-from .operations import entry_fields, header_fields
-from .store import Store
+from aisexec_tools.gateway.calls import Client
+from aisexec_tools.gateway.errors import OF_STORE, TOO_LARGE, TOO_MANY_REQUESTS, CallError, Status
+from aisexec_tools.gateway.limits import BODY_BYTES_MAX, STREAM_REQUESTS_MAX, STREAM_WATCHES_MAX
+from aisexec_tools.gateway.messages import ONEOF, Fields
+from aisexec_tools.gateway.operations import entry_fields, header_fields
+from aisexec_tools.gateway.store import Store
 
 NO_WATCH: Final = -1
 PROGRESS_INTERVAL: Final = 5.0

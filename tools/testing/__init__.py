@@ -1,5 +1,5 @@
 """Real daemons for the tests of an application; see docs/programming/testing.md."""
 
-from .nodes import Cluster, Node, dev_node, why_no_cluster
+from aisexec_tools.testing.nodes import Cluster, Node, dev_node, why_no_cluster
 
 __all__ = ["Cluster", "Node", "dev_node", "why_no_cluster"]

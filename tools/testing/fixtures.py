@@ -7,8 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE
-
-from .nodes import Cluster, Node, dev_node, why_no_cluster
+from aisexec_tools.testing.nodes import Cluster, Node, dev_node, why_no_cluster
 
 
 @pytest.fixture

@@ -21,10 +21,9 @@ from typing import Any, Final, Self
 from aisexec.config.development import FOREIGN_VARIABLES, provide_key, write_configuration
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE, using_directory
 from aisexec_ipc.blackbox import ring_path
+from aisexec_tools.lab import Network
 from libais import quorum
 from libais.errors import CsException
-
-from ..lab import Network
 
 TIMEOUT: Final = 60.0
 """Seconds for a daemon to start or stop, or for a membership to form. This allows for a busy machine."""

@@ -27,8 +27,8 @@ from aisexec_ipc.blackbox import (
     file_size,
     read_recording,
 )
+from aisexec_tools.corosync.blackbox import as_json, as_text
 from tests.fuzz.hostile import Leaf, corrupt, leaves
-from tools.corosync.blackbox import as_json, as_text
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy

@@ -7,16 +7,16 @@ import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, cast
 
+from aisexec_tools.gateway.access import is_loopback_host
+from aisexec_tools.gateway.errors import CallError
+from aisexec_tools.gateway.http_reader import Reader
+from aisexec_tools.gateway.limits import BODY_BYTES_MAX, Budget
 from tests.fuzz.flat import mutate_text
-from tools.gateway.access import is_loopback_host
-from tools.gateway.errors import CallError
-from tools.gateway.http_reader import Reader
-from tools.gateway.limits import BODY_BYTES_MAX, Budget
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
 
-    from tools.gateway.peer import Peer
+    from aisexec_tools.gateway.peer import Peer
 
 SECONDS = 2.0
 

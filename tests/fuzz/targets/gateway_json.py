@@ -13,12 +13,12 @@ import gevent
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Reader, pack_request
+from aisexec_tools.gateway import json_codec
+from aisexec_tools.gateway.api import METHODS
+from aisexec_tools.gateway.errors import CallError
+from aisexec_tools.gateway.messages import MESSAGES
 from tests.fuzz.flat import mutate_text
 from tests.gateway.random_calls import RandomCalls
-from tools.gateway import json_codec
-from tools.gateway.api import METHODS
-from tools.gateway.errors import CallError
-from tools.gateway.messages import MESSAGES
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy

@@ -167,8 +167,8 @@ def test_unwritable_state_directory_is_logged(env: Setup) -> None:
 def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     script = """
         import sys
-        from tools.corosync import blackbox
-        from tools.corosync import console
+        from aisexec_tools.corosync import blackbox
+        from aisexec_tools.corosync import console
         from libais import cmap
         from libais.errors import LibraryError
         def nobody(*args, **kwargs):

@@ -10,9 +10,9 @@ import pytest
 
 from aisexec.diagnostics import sampling
 from aisexec.diagnostics.sampling import FILE_NAME, Sampler
+from aisexec_tools.bench import profiling
+from aisexec_tools.bench.profiling import by_function, parse_folded
 from tests.harness.wait import wait_until
-from tools.bench import profiling
-from tools.bench.profiling import by_function, parse_folded
 
 BUSY = 20.0
 """Seconds of work within which a sample must be taken."""

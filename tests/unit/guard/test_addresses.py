@@ -9,10 +9,10 @@ import pytest
 
 from aisexec_guard.addresses import ANNOUNCEMENTS
 from aisexec_guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
+from aisexec_tools.lab import Network
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
-from tools.lab import Network
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces")
 

@@ -13,7 +13,6 @@ from aisexec.node.effects import CloseClient, Event, Events, ExecutiveEffect, Re
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
 from aisexec.services.data.ckpt.engine import Ckpt
-from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.types import LOG_WARNING, Log, Unicast
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.errors import CsError
@@ -21,6 +20,7 @@ from aisexec_ipc.layouts import ckpt
 from aisexec_ipc.layouts.ckpt import CkptRequest
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.services.registry import SERVICES
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
 from tests.twins.dispatch import Dispatch

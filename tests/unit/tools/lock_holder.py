@@ -7,8 +7,8 @@ import os
 import select
 import sys
 
-from tools.lck_lease import LeaseWatch
-from tools.lck_run import Command, GuardKilledError, LostError, forwarding_signals
+from aisexec_tools.common.lck_lease import LeaseWatch
+from aisexec_tools.common.lck_run import Command, GuardKilledError, LostError, forwarding_signals
 
 
 class Lock:

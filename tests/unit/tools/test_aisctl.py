@@ -13,12 +13,12 @@ import click
 import pytest
 
 from aisexec_ipc.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
+from aisexec_tools.aisctl import entities, manual, output, status
+from aisexec_tools.aisctl.main import COMMANDS, main
+from aisexec_tools.common.health import HealthUnavailable
 from libais.amf_admin import Entity, Row
 from tests.harness.pages import PAGES, ROOT
 from tests.unit.tools.test_stored import OLD
-from tools.aisctl import entities, manual, output, status
-from tools.aisctl.main import COMMANDS, main
-from tools.health import HealthUnavailable
 
 CONTEXTS = {context.command_path.removeprefix("aisctl "): context for context in manual.commands()}
 PROSE = ("and", "has", "with")
@@ -38,7 +38,7 @@ def test_every_command_has_help_json_and_a_section_in_the_manual_page(words, cap
     assert "--json" in capsys.readouterr().out
     page = (ROOT / "docs/man/aisctl.8").read_text().replace("\\-", "-")
     section = re.search(rf'^\.SS "aisctl {words}[ "].*?^\.S[SH] ', page, re.M | re.S)
-    assert section, "run: python -m tools.aisctl.manual docs/man/aisctl.8"
+    assert section, "run: python -m aisexec_tools.aisctl.manual docs/man/aisctl.8"
     assert {name for name in options_of(words) - {"--json"} if name not in section[0]} == set()
 
 
@@ -78,7 +78,7 @@ def test_the_manual_teaches_the_old_commands_only_as_such():
 
 
 def test_status_imports_neither_the_configuration_nor_rich():
-    code = "import sys, tools.aisctl.main, tools.aisctl.status; print(*sys.modules)"
+    code = "import sys, aisexec_tools.aisctl.main, aisexec_tools.aisctl.status; print(*sys.modules)"
     loaded = subprocess.run(
         [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True
     )
@@ -158,7 +158,7 @@ def test_watch_prints_changes_and_survives_the_daemon(monkeypatch, capsys):
     ],
 )
 def test_confirmation(monkeypatch, tmp_path, typed, flags, expected):
-    from tools import stored
+    from aisexec_tools.common import stored
 
     restored = []
     monkeypatch.setattr(stored, "restore", lambda path: restored.append(path) or [])

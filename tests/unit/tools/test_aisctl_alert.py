@@ -15,9 +15,9 @@ from aisexec.config.types.cluster import Alert, EventKind
 from aisexec.services.failover.alerts.commands import Destination, Origin
 from aisexec.services.failover.alerts.messages import Event
 from aisexec_guard.notifier import format_time
+from aisexec_tools.aisctl import alert
+from aisexec_tools.aisctl.main import main
 from tests.harness.webhook import serving
-from tools.aisctl import alert
-from tools.aisctl.main import main
 
 AGENTS = Path("/usr/share/pacemaker/alerts")
 HOSTILE = "$(touch pwned) `touch pwned`; 'x' \"y\""

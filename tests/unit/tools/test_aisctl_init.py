@@ -10,9 +10,9 @@ import pytest
 
 from aisexec.config.amf import components
 from aisexec.services.configuration.distribution.messages import NodeReport, Outcome, Result
+from aisexec_tools.aisctl import config
+from aisexec_tools.aisctl.main import main
 from libais import errors
-from tools.aisctl import config
-from tools.aisctl.main import main
 
 NODES = ["alpha=127.0.0.1"]
 

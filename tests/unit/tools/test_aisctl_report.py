@@ -6,9 +6,9 @@ import tarfile
 
 import pytest
 
-from tools.aisctl import report
-from tools.aisctl.main import main
-from tools.aisctl.redaction import Redactor
+from aisexec_tools.aisctl import report
+from aisexec_tools.aisctl.main import main
+from aisexec_tools.aisctl.redaction import Redactor
 
 COROSYNC = """\
 totem {

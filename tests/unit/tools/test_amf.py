@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from aisexec_tools.amf.admin_commands import is_done
+from aisexec_tools.amf.command import main, of_entity
+from aisexec_tools.amf.command import status as show_status
+from aisexec_tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, exit_status
+from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
 from libais.errors import NotExistError
-from tools.amf.admin_commands import is_done
-from tools.amf.command import main, of_entity
-from tools.amf.command import status as show_status
-from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, exit_status
-from tools.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
 
 ON, OFF = Operational.ENABLED, Operational.DISABLED
 NOW = 1_000_000
@@ -50,7 +50,7 @@ MEMBERS = (NodeHealth("alpha", 1, NodeState.ONLINE), NodeHealth("beta", 2, NodeS
 
 @pytest.fixture(autouse=True)
 def cluster_name(monkeypatch):
-    monkeypatch.setattr("tools.amf.command.name_of_cluster", lambda: "demo")
+    monkeypatch.setattr("aisexec_tools.amf.command.name_of_cluster", lambda: "demo")
 
 
 def model(**states):

@@ -8,8 +8,8 @@ import pytest
 from aisexec.config.effective import effective
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
-from tools.amf.command import main
-from tools.amf.importing.reading import SIZE_MAX
+from aisexec_tools.amf.command import main
+from aisexec_tools.importing.reading import SIZE_MAX
 
 NODE = """\
     node {{

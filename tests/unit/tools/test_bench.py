@@ -12,18 +12,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.bench import durable, others, plan, report
-from tests.bench.charts import picture
-from tests.bench.plan import BEFORE, OURS, STOCK, Goal, Part, points
-from tests.bench.ring import figures_of
-from tests.bench.rounds import Bench, Measured, Record
-from tests.bench.rows import knet_rows, rows, sealed_rows
-from tests.bench.svg import Chart, Line, decades, document, panel, short, steps
-from tools.bench import wire
-from tools.bench.build import SOURCES, c_client
-from tools.bench.command import parse
-from tools.bench.executives import kind_of
-from tools.bench.figures import (
+from aisexec_tools.bench import wire
+from aisexec_tools.bench.build import SOURCES, c_client
+from aisexec_tools.bench.command import parse
+from aisexec_tools.bench.executives import kind_of
+from aisexec_tools.bench.figures import (
     BenchError,
     MemberReport,
     Result,
@@ -31,8 +24,15 @@ from tools.bench.figures import (
     parse_result,
     ratio,
 )
-from tools.bench.profiling import by_function, by_package, parse_folded, summary
-from tools.bench.wire import Mode, Report, Senders
+from aisexec_tools.bench.profiling import by_function, by_package, parse_folded, summary
+from aisexec_tools.bench.wire import Mode, Report, Senders
+from tests.bench import durable, others, plan, report
+from tests.bench.charts import picture
+from tests.bench.plan import BEFORE, OURS, STOCK, Goal, Part, points
+from tests.bench.ring import figures_of
+from tests.bench.rounds import Bench, Measured, Record
+from tests.bench.rows import knet_rows, rows, sealed_rows
+from tests.bench.svg import Chart, Line, decades, document, panel, short, steps
 
 SECOND = 1_000_000_000
 GOOD = Report(messages=1500, window_messages=1000, window_time=2 * SECOND, digest=7, cpu=SECOND // 2)

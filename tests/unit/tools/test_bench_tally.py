@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tools.bench.build import FLAGS, SOURCES
-from tools.bench.wire import HEAD_SIZE, Mode, Report, Senders
+from aisexec_tools.bench.build import FLAGS, SOURCES
+from aisexec_tools.bench.wire import HEAD_SIZE, Mode, Report, Senders
 
 HEAD = struct.Struct("=IHHIIQQ")
 PLAN = struct.Struct("=4I3Q")

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from aisexec_tools.demo.history import History, Message, check_histories
+from aisexec_tools.demo.kv import Have, Process, Replica, digest, winner
 from libais import cpg
-from tools.demo.history import History, Message, check_histories
-from tools.kv import Have, Process, Replica, digest, winner
 
 BOTH = [(1, 10), (2, 20)]
 

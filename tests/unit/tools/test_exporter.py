@@ -25,20 +25,20 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from aisexec.services.corosync.cmap.stats_map import SERVICE_IDS
 from aisexec.services.registry import SERVICES
+from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
+from aisexec_tools.monitoring.exporter import command as exporter
+from aisexec_tools.monitoring.exporter import document
+from aisexec_tools.monitoring.exporter.history import History
+from aisexec_tools.monitoring.exporter.metrics import FACTS, OTHERS, PROGRAMS_MAX, of_reading
+from aisexec_tools.monitoring.exporter.report import moment
+from aisexec_tools.monitoring.exporter.server import Answer, Server
+from aisexec_tools.monitoring.exporter.statistics import STATISTICS
+from aisexec_tools.monitoring.exporter.watcher import STALE_AFTER, Watcher
+from aisexec_tools.monitoring.top import state
+from aisexec_tools.monitoring.top.kinds import Kind
+from aisexec_tools.monitoring.top.state import COUNTERS, Client, Node, Reading
+from aisexec_tools.monitoring.top.timeline import Event, Timeline
 from libais.quorum import RingId
-from tools.exporter import command as exporter
-from tools.exporter import document
-from tools.exporter.history import History
-from tools.exporter.metrics import FACTS, OTHERS, PROGRAMS_MAX, of_reading
-from tools.exporter.report import moment
-from tools.exporter.server import Answer, Server
-from tools.exporter.statistics import STATISTICS
-from tools.exporter.watcher import STALE_AFTER, Watcher
-from tools.health import ClusterHealth, Health, NodeHealth, NodeState, ServiceHealth
-from tools.top import state
-from tools.top.kinds import Kind
-from tools.top.state import COUNTERS, Client, Node, Reading
-from tools.top.timeline import Event, Timeline
 
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "left", ("10.0.0.2",), 3, 1)
@@ -305,7 +305,7 @@ def test_metric_names_are_unique() -> None:
 def test_generated_tables_in_the_manual_are_current(table: str) -> None:
     file, make = document.TABLES[table]
     text = (document.MANUAL / file).read_text("utf-8")
-    assert document.page_with(text, table, make()) == text, "run: python -m tools.exporter.document"
+    assert document.page_with(text, table, make()) == text, f"run: python -m {document.__name__}"
 
 
 @pytest.mark.parametrize(
@@ -318,7 +318,7 @@ def test_generated_tables_in_the_manual_are_current(table: str) -> None:
     ],
 )
 def test_startup_errors_are_reported_without_a_traceback(arguments: list[str], words: str) -> None:
-    command = [sys.executable, "-m", "tools.exporter.command", *arguments]
+    command = [sys.executable, "-m", "aisexec_tools.monitoring.exporter.command", *arguments]
     root = Path(__file__).parents[3]
     done = subprocess.run(command, cwd=root, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1
@@ -333,7 +333,7 @@ def test_service_ids_match_the_registry() -> None:
 
 
 def test_history_survives_a_restart_and_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tools.exporter.history.BYTES_MAX", 4000)
+    monkeypatch.setattr("aisexec_tools.monitoring.exporter.history.BYTES_MAX", 4000)
     path = tmp_path / "history"
     history = History(path)
     for number in range(100):

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec_tools.importing.accounting import Result, Verdict
+from aisexec_tools.importing.command import convert
 from tests.crm_simulate.compare import differences
 from tests.crm_simulate.generate import NODES, Cib, generate
 from tests.crm_simulate.pacemaker import PROGRAM
-from tools.amf.importing.accounting import Result, Verdict
-from tools.amf.importing.command import convert
 
 pytestmark = pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils")
 

@@ -17,9 +17,9 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from tools.amf.importing.accounting import Outcome, Result, Verdict
-from tools.amf.importing.keepalived import import_keepalived, lines, scripts
-from tools.amf.importing.reading import UnreadableError
+from aisexec_tools.importing.accounting import Outcome, Result, Verdict
+from aisexec_tools.importing.keepalived import import_keepalived, lines, scripts
+from aisexec_tools.importing.reading import UnreadableError
 
 FILES = Path(__file__).parent / "keepalived_files"
 ADDRESS = "address = 192.0.2.10/24 eth0"

@@ -17,13 +17,13 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
 from aisexec.config.problems import Problems
-from tools.aisctl.importing import import_
-from tools.amf.command import main
-from tools.amf.importing import pacemaker_forms
-from tools.amf.importing.accounting import Element, Outcome, Verdict
-from tools.amf.importing.command import translate
-from tools.amf.importing.reading import UnreadableError
-from tools.amf.importing.translation import translate_cib
+from aisexec_tools.aisctl.importing import import_
+from aisexec_tools.amf.command import main
+from aisexec_tools.importing import pacemaker_forms
+from aisexec_tools.importing.accounting import Element, Outcome, Verdict
+from aisexec_tools.importing.command import translate
+from aisexec_tools.importing.reading import UnreadableError
+from aisexec_tools.importing.translation import translate_cib
 
 CASES = Path(__file__).parent / "pacemaker_cases"
 NAMES = ("alpha", "beta", "gamma")

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tools import lck_lease
+from aisexec_tools.common import lck_lease
 
 
 @pytest.fixture

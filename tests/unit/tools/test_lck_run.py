@@ -62,7 +62,7 @@ def user(request):
     options = {"user": NOBODY, "group": NOBODY, "extra_groups": []}
     for python in (sys.executable, "/usr/bin/python3"):
         with suppress(OSError):
-            program = [python, "-c", "import tools.lck_run"]
+            program = [python, "-c", "import aisexec_tools.common.lck_run"]
             if not subprocess.run(program, cwd=ROOT, capture_output=True, **options).returncode:
                 return {**options, "python": python}
     pytest.skip("needs a Python of this version, and a checkout, that all may read")

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tools.amf.importing.accounting import Outcome, account
-from tools.amf.importing.command import translate
-from tools.amf.importing.pacemaker_forms import read
-from tools.amf.importing.pacemaker_forms.tree import (
+from aisexec_tools.importing.accounting import Outcome, account
+from aisexec_tools.importing.command import translate
+from aisexec_tools.importing.pacemaker_forms import read
+from aisexec_tools.importing.pacemaker_forms.tree import (
     DEPTH_MAX,
     ITEMS_MAX,
     LINES_MAX,
@@ -20,7 +20,7 @@ from tools.amf.importing.pacemaker_forms.tree import (
     UNKNOWN_MAX,
     WORDS_MAX,
 )
-from tools.amf.importing.reading import UnreadableError
+from aisexec_tools.importing.reading import UnreadableError
 
 FOLDER = Path(__file__).with_name("pacemaker_forms")
 SAMPLES = {path.name: path.read_text() for path in sorted(FOLDER.iterdir()) if path.suffix != ".md"}

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim.rehearsal.main import WorkerPool, main
-from aisexec.sim.rehearsal.options import FOUND, INCOMPLETE, USAGE
+from aisexec_tools.sim.rehearsal.main import WorkerPool, main
+from aisexec_tools.sim.rehearsal.options import FOUND, INCOMPLETE, USAGE
 
 CLUSTER = """\
 totem {

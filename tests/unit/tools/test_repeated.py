@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections import deque
 
-from tools.top.kinds import Kind
-from tools.top.timeline import Event, collapse_repeats, trim_events
+from aisexec_tools.monitoring.top.kinds import Kind
+from aisexec_tools.monitoring.top.timeline import Event, collapse_repeats, trim_events
 
 FAILS = "web on alpha: program was killed by signal 9; tried again after {} s"
 LOST = Event(50.0, "quorum LOST: activity is blocked", Kind.QUORUM_LOST)

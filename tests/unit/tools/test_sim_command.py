@@ -17,15 +17,15 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.sim import main as command
-from aisexec.sim.cluster.history import Violation
-from aisexec.sim.cluster.run import Result, run
-from aisexec.sim.main import main
-from aisexec.sim.options import FAILED, INTERRUPTED, OK, USAGE, build_parser, seed_range
-from aisexec.sim.plans.faults import PROFILES, make_plan
-from aisexec.sim.plans.mutations import MUTATIONS
-from aisexec.sim.plans.plan import SERVICE_VERBS, VERBS, NetworkProfile, Plan, parse
-from aisexec.sim.services.registry import SERVICES
+from aisexec_tools.sim import main as command
+from aisexec_tools.sim.cluster.history import Violation
+from aisexec_tools.sim.cluster.run import Result, run
+from aisexec_tools.sim.main import main
+from aisexec_tools.sim.options import FAILED, INTERRUPTED, OK, USAGE, build_parser, seed_range
+from aisexec_tools.sim.plans.faults import PROFILES, make_plan
+from aisexec_tools.sim.plans.mutations import MUTATIONS
+from aisexec_tools.sim.plans.plan import SERVICE_VERBS, VERBS, NetworkProfile, Plan, parse
+from aisexec_tools.sim.services.registry import SERVICES
 from tests.sim.runs import hand_made
 
 
@@ -213,7 +213,7 @@ def test_hanging_run_times_out(
 
     monkeypatch.setattr(command, "run", hang)
     assert main(["--seed", "1", "--patience", "0.2", "--no-shrink"]) == FAILED
-    assert "FAILED: crash: aisexec.sim.main.OverdueError: more than 0.2 s" in capsys.readouterr().out
+    assert "FAILED: crash: aisexec_tools.sim.main.OverdueError: more than 0.2 s" in capsys.readouterr().out
 
 
 def test_no_run_starts_after_the_time_limit(
@@ -303,7 +303,7 @@ def children(pid: int) -> list[int]:
 def test_signal_stops_all_worker_processes(number: signal.Signals, jobs: int, tmp_path: Path) -> None:
     """SIGINT as from a terminal, to the whole group; SIGTERM to the command alone."""
     ours, theirs = pty.openpty()
-    arguments = [sys.executable, "-m", "aisexec.sim", "--seeds", "1000000", "--nodes", "2"]
+    arguments = [sys.executable, "-m", "aisexec_tools.sim", "--seeds", "1000000", "--nodes", "2"]
     arguments += ["--jobs", str(jobs)]
     environment = {**os.environ, "PYTHONPATH": str(Path(command.__file__).parents[2])}
     with subprocess.Popen(
@@ -356,7 +356,7 @@ def test_the_guide_names_files_that_exist() -> None:
     guide = (ROOT / "docs/internals/simulation.md").read_text()
     table = guide[guide.index("## Source layout") :]
     named = set(re.findall(r"`(\w+\.py)`", table))
-    sources = (ROOT / "aisexec/sim").rglob("*.py")
+    sources = (ROOT / "tools/sim").rglob("*.py")
     there = {path.name: path.parent.name for path in sources}
     assert named <= there.keys()
     in_groups = "checkers", "programs", "rehearsal", *SERVICES

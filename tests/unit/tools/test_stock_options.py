@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tools.corosync.stock_options import LongOptions, Option, Options, UsageError, number
+from aisexec_tools.corosync.stock_options import LongOptions, Option, Options, UsageError, number
 
 
 def read(*arguments: str) -> tuple[list[tuple[str, str | None]], list[str]]:

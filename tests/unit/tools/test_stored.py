@@ -13,8 +13,9 @@ from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.writer import VIEW
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.kv_codec import pack_entry
-from tools import state, stored
-from tools.stored import items, read_backup
+from aisexec_tools.common import stored
+from aisexec_tools.common.stored import items, read_backup
+from aisexec_tools.compat import state
 
 OLD = Path(__file__).parents[2] / "released" / "state-format-1"
 """A backup that release 1.1.0 wrote on one of three nodes."""

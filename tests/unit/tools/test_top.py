@@ -16,16 +16,16 @@ from unittest.mock import Mock
 import pytest
 from rich.console import Console
 
+from aisexec_tools.common.health import ClusterHealth, DurableHealth, Health, ServiceHealth
+from aisexec_tools.monitoring.top import command as top
+from aisexec_tools.monitoring.top import text as top_text
+from aisexec_tools.monitoring.top.fallback import node_by_membership, unknown_services
+from aisexec_tools.monitoring.top.screen import picture
+from aisexec_tools.monitoring.top.services import ServiceSnapshot
+from aisexec_tools.monitoring.top.state import COUNTERS, Client, Link, Node, Paced, Reading
+from aisexec_tools.monitoring.top.timeline import EVENTS_MAX, Timeline
 from libais import lck
 from libais.quorum import RingId
-from tools.health import ClusterHealth, DurableHealth, Health, ServiceHealth
-from tools.top import command as top
-from tools.top import text as top_text
-from tools.top.fallback import node_by_membership, unknown_services
-from tools.top.screen import picture
-from tools.top.services import ServiceSnapshot
-from tools.top.state import COUNTERS, Client, Link, Node, Paced, Reading
-from tools.top.timeline import EVENTS_MAX, Timeline
 
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "joined", ("10.0.0.2", "10.1.0.2"), 1, 1)
@@ -310,7 +310,7 @@ def test_terminal_is_restored_on_a_signal(number: signal.Signals) -> None:
     if pid == 0:
         os.chdir(Path(__file__).parents[3])
         os.environ["TERM"] = "xterm"
-        os.execv(sys.executable, [sys.executable, "-m", "tools.top.command"])
+        os.execv(sys.executable, [sys.executable, "-m", "aisexec_tools.monitoring.top.command"])
     shown = b""
     while b"monitoring" not in shown and b"daemon not running" not in shown:
         shown += os.read(terminal, 65536)

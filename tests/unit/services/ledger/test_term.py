@@ -6,7 +6,7 @@ from aisexec.services.ledger.messages import NO_TERM, Absence, BeginTerm, Hello,
 from aisexec.services.ledger.succession import may_have_rival
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms
 from aisexec.services.ledger.voters import VoterSet
-from tools.lck_run import END_TIME
+from aisexec_tools.common.lck_run import END_TIME
 
 LAST, NEXT = TermId(4, 1), TermId(8, 2)
 SHORT, LONG = Record(3200, needed=2, level=1), Record(23000, needed=2, level=1)

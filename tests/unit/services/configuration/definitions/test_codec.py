@@ -16,7 +16,7 @@ from aisexec.services.configuration.definitions import codec
 from aisexec.services.configuration.definitions.document import document_of, unpack_document
 from aisexec.services.configuration.definitions.limits import DEFINITIONS_BYTES_MAX
 from aisexec.services.configuration.definitions.messages import NO_FILE, Announce, Part, Version, Vote
-from aisexec.sim.services.amf.cluster import configure
+from aisexec_tools.sim.services.amf.cluster import configure
 from tests.harness.failover import described
 
 DB = described("service db {\n run = /usr/bin/db\n}\n", 1)

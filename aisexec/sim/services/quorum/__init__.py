@@ -1,7 +1,0 @@
-"""Clients and workload for simulating the quorum service."""
-
-from aisexec.sim.services.quorum.program import QuorumProgram
-from aisexec.sim.services.quorum.work import draw_work
-from aisexec.sim.services.simulated import SimulatedService
-
-QUORUM = SimulatedService(QuorumProgram, "follow quorum", draw_work)

@@ -1,5 +1,0 @@
-"""Convert keepalived.conf. Each VRRP instance or sync group becomes a service with its virtual IPs."""
-
-from .translation import import_keepalived
-
-__all__ = ["import_keepalived"]

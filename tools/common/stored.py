@@ -1,0 +1,400 @@
+"""List, show, back up and restore the durable state in a node's files."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import struct
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from aisexec.config.load import load
+from aisexec.host.journal_files import JournalFiles
+from aisexec.host.lock import LockError, NodeLock
+from aisexec.host.state import StateError, enter_state_directory
+from aisexec.host.stored_files import StoredFiles
+from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
+from aisexec.journal.records import FormatError, segment_header
+from aisexec.journal.recovery import DamageError, Recovered, recover
+from aisexec.journal.steps import NewSegment
+from aisexec.services.data.ckpt.records import PREFIX as CHECKPOINTS
+from aisexec.services.data.ckpt.records import load_checkpoints
+from aisexec.services.data.kv import records as kv_records
+from aisexec.services.data.kv.persistence import load_store
+from aisexec.services.data.kv.replica import REVISION_MAX
+from aisexec.services.data.lck.numbers import FILE as LOCK_NUMBERS
+from aisexec.services.data.msg.items import MSG_STORED
+from aisexec.services.data.msg.records import PREFIX as QUEUES
+from aisexec.services.data.msg.records import load_queues
+from aisexec.services.durable.codec import unpack_record
+from aisexec.services.durable.owner import IncompleteError
+from aisexec.services.durable.writer import VIEW
+from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
+from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
+from aisexec_ipc.kv import REVISION_JUMP
+from aisexec_ipc.layouts.msg import parts_of
+from aisexec_tools.common.tables import print_table, shown
+from libais._common.sa_types import decode
+from libais.errors import CsException
+
+COMMANDS: Final = {
+    "list": "list the durable checkpoints, queues and the key-value store on this node",
+    "show": "show one checkpoint or queue or the store kv, or print the raw data of one section or key",
+    "backup": "write this node's durable state to a file; the cluster may keep running",
+    "restore": "restore a backup on this node, which must be stopped and have no durable state",
+}
+
+SMALL_FILES: Final = (ATTRIBUTES_FILE, ADMIN_STATE_FILE, LOCK_NUMBERS)
+"""Other files of the state directory that a backup includes, under keys that start with FILE_PREFIX."""
+FILE_PREFIX: Final = b"file/"
+
+READ_ATTEMPTS: Final = 5
+"""How often the journal is read before it counts as damaged. A concurrent write can look like damage."""
+
+READ_PAUSE: Final = 0.2
+CHECKPOINT: Final = "checkpoint"
+QUEUE: Final = "queue"
+STORE: Final = "store"
+STORE_NAME: Final = b"kv"
+HEADS: Final = {CHECKPOINT: "section", QUEUE: "priority", STORE: "key"}
+"""The column heading for the names of each kind's parts."""
+
+SHOWN_BYTES: Final = 60
+FILE_MODE: Final = 0o600
+
+
+class Failure(Exception):
+    """A subcommand has failed. The message says what happened and what to do."""
+
+
+class Part(NamedTuple):
+    """A section of a checkpoint, a message of a queue, or a key of the store."""
+
+    name: bytes
+    """The section's id, the message's priority, or the key."""
+    data: bytes
+    changed: int
+    """Time of the last change in nanoseconds since 1970. It is 0 for a key, which has none."""
+
+
+class Item(NamedTuple):
+    """A stored checkpoint or queue, or the key-value store."""
+
+    kind: str
+    name: bytes
+    parts: list[Part]
+
+
+def add_commands(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Add these subcommands to the parser of aisexec-state."""
+    for name, text in COMMANDS.items():
+        command = commands.add_parser(name, help=text, description=text)
+        if name == "show":
+            command.add_argument("name", metavar="NAME")
+            command.add_argument("section", metavar="SECTION", nargs="?")
+        if name in ("list", "show"):
+            command.add_argument("--file", metavar="FILE", help="read this backup, not the node's state")
+        else:
+            command.add_argument("file", metavar="FILE")
+
+
+class DaemonStatus(NamedTuple):
+    """The conditions, reported by a running daemon, that make this node a poor source for a backup."""
+
+    disk_failure: str = ""
+    """The journal's write error, or empty if there is none."""
+    stale_because: str = ""
+    """Why other nodes may have newer state, as a phrase such as "has no quorum"; empty if they cannot."""
+
+
+@contextmanager
+def reporting_failures() -> Iterator[None]:
+    """Turn the errors of the state directory and its lock into Failure."""
+    try:
+        yield
+    except (StateError, LockError) as error:
+        raise Failure(error.text) from None
+
+
+def run(parsed: argparse.Namespace, query_daemon: Callable[[], DaemonStatus]) -> None:
+    """Run a subcommand of aisexec-state. Raises Failure."""
+    with reporting_failures():
+        if parsed.action == "backup":
+            print(backup_summary(parsed.file, backup(parsed.file, query_daemon, _warn)))
+        elif parsed.action == "restore":
+            print(restore_summary(restore(parsed.file)))
+        elif parsed.action == "show":
+            show(items(read(parsed.file)), parsed.name, parsed.section)
+        else:
+            list_items(items(read(parsed.file)))
+
+
+def _warn(text: str) -> None:
+    print(f"aisexec-state: {text}", file=sys.stderr)
+
+
+# Reading stored state.
+
+
+def state_directory() -> str:
+    """Return the state directory that the configuration file sets."""
+    return str(load().values.one("system").value("state_dir"))
+
+
+def read(file: str | None) -> Mapping[bytes, bytes | bytearray]:
+    """Return the entries of a backup, or of this node's journal even if that is incomplete."""
+    return read_backup(file) if file else read_node(JournalFiles(state_directory())).entries
+
+
+def read_backup(path: str) -> dict[bytes, bytes | bytearray]:
+    """Return the entries of a backup file. Raises Failure."""
+    try:
+        with open(path, "rb") as file:
+            content = file.read()
+        if segment_header(content) is None:
+            raise Failure(f"{path} is not a backup of durable state, or its header is damaged")
+        return unpack_backup(content)
+    except OSError as error:
+        raise Failure(f"Cannot read {path}: {error.strerror}") from None
+    except FormatError as error:
+        raise Failure(f"{path} was written by a newer version of aisexec: {error}") from None
+    except DamageError as error:
+        raise Failure(f"{path} cannot be used: {error}. Use another backup.") from None
+
+
+def read_node(files: JournalFiles) -> Recovered:
+    """Recover this node's journal, which the daemon may be writing. Raises Failure or StateError."""
+    for attempts_left in reversed(range(READ_ATTEMPTS)):
+        try:
+            found = recover(files.read())
+        except StateError:
+            if not attempts_left:
+                raise
+        else:
+            if not found.damage:
+                return found
+            damage = found.damage
+        time.sleep(READ_PAUSE)
+    raise Failure(
+        f"The journal in {files.path} is damaged: {damage}. The daemon will fetch the state from the other"
+        " nodes when it starts. Use another node or a backup."
+    )
+
+
+def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
+    """Return the checkpoints, the queues and the store in the journal entries, sorted by kind and name."""
+    checkpoints = {key: value for key, value in entries.items() if key.startswith(CHECKPOINTS)}
+    found = []
+    try:
+        loaded = list(load_checkpoints(checkpoints, 0.0))
+    except IncompleteError as error:
+        raise Failure(f"The stored state lacks {error}. Use another node or backup.") from None
+    for one in loaded:
+        parts = [Part(key, bytes(each.data or b""), each.last_update) for key, each in one.sections.items()]
+        found.append(Item(CHECKPOINT, one.name, parts))
+    for queue, _ in load_queues({key: value for key, value in entries.items() if key.startswith(QUEUES)}):
+        parts = [
+            _message(priority, item) for priority, area in enumerate(queue.areas) for item in area.messages
+        ]
+        found.append(Item(QUEUE, queue.name, parts))
+    if of_store := {key: value for key, value in entries.items() if key.startswith(kv_records.PREFIX)}:
+        try:
+            keys = load_store(of_store).entries.values()
+        except (KeyError, ValueError, struct.error) as error:
+            text = f"The stored state lacks a readable key-value store ({error})"
+            raise Failure(f"{text}. Use another node or backup.") from None
+        found.append(Item(STORE, STORE_NAME, [Part(one.key, one.value, 0) for one in keys]))
+    return sorted(found, key=lambda item: item[:2])
+
+
+def _message(priority: int, item: bytes) -> Part:
+    head = MSG_STORED.unpack(item)
+    return Part(b"%d" % priority, parts_of(item, MSG_STORED.size, head.message)[1], head.sent)
+
+
+def list_items(found: list[Item]) -> None:
+    """Print a table with one row for each item."""
+    rows = [
+        (
+            shown(item.name),
+            item.kind,
+            str(len(item.parts)),
+            str(sum(len(part.data) for part in item.parts)),
+            local_time(max((part.changed for part in item.parts), default=0)),
+        )
+        for item in found
+    ]
+    print_table(("name", "kind", "parts", "bytes", "changed"), rows)
+    if not rows:
+        print("No durable checkpoints or queues are stored.")
+
+
+def items_named(found: list[Item], name: str) -> list[Item]:
+    """Return the items with this name. Raises Failure if there is none."""
+    named = [item for item in found if decode(item.name) == name]
+    if not named:
+        raise Failure(f"There is no durable checkpoint or queue named {name!r}")
+    return named
+
+
+def section_data(named: list[Item], section: str) -> bytes:
+    """Return the data of a section or a key of the items `named`. Raises Failure."""
+    sections = [part for item in named if item.kind != QUEUE for part in item.parts]
+    data = next((part.data for part in sections if decode(part.name) == section), None)
+    if data is None:
+        part = "key" if named[0].kind == STORE else "section"
+        raise Failure(f"{decode(named[0].name)!r} has no {part} {section!r}")
+    return data
+
+
+def show(found: list[Item], name: str, section: str | None) -> None:
+    """Print the parts of the named item, or the raw data of one section. Raises Failure."""
+    named = items_named(found, name)
+    if section is not None:
+        sys.stdout.buffer.write(section_data(named, section))
+        return
+    for item in named:
+        rows = [
+            (
+                shown(part.name),
+                str(len(part.data)),
+                local_time(part.changed),
+                shown(part.data[:SHOWN_BYTES]) + "..." * (len(part.data) > SHOWN_BYTES),
+            )
+            for part in item.parts
+        ]
+        print_table((HEADS[item.kind], "bytes", "changed", "data"), rows)
+
+
+def summary(found: list[Item]) -> str:
+    """Return the numbers of checkpoints, queues and, if there is a store, keys as a phrase."""
+    kinds = [item.kind for item in found]
+    if STORE in kinds:
+        keys = len(found[kinds.index(STORE)].parts)
+        return f"{kinds.count(CHECKPOINT)} checkpoints, {kinds.count(QUEUE)} queues and {keys} keys"
+    return f"{kinds.count(CHECKPOINT)} checkpoints and {kinds.count(QUEUE)} queues"
+
+
+def local_time(nanoseconds: int) -> str:
+    """Format a time in the local time zone. The time 0 gives an empty string."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(nanoseconds / 1e9)) if nanoseconds else ""
+
+
+# Backups.
+
+
+def backup(path: str, query_daemon: Callable[[], DaemonStatus], warn: Callable[[str], None]) -> list[Item]:
+    """Write a backup of this node's durable state, and return its items. Raises Failure or StateError."""
+    state_dir = state_directory()
+    status = DaemonStatus()
+    with suppress(CsException):  # no daemon is running, so the disk has everything
+        status = query_daemon()
+    if status.disk_failure:
+        text = f"This node's state may be stale, because it cannot write its journal: {status.disk_failure}."
+        raise Failure(f"{text} Run the backup on another node.")
+    entries = read_node(JournalFiles(state_dir)).entries
+    if status.stale_because and VIEW not in entries:
+        raise Failure(f"This node has no durable state and {status.stale_because}. Back up another node.")
+    if status.stale_because:
+        warn(f"the backup may be stale: this node {status.stale_because}")
+    if VIEW in entries and not unpack_record(entries[VIEW])[2]:
+        raise Failure("This node is still synchronising durable state. Run the backup on another node.")
+    for name in SMALL_FILES:
+        with suppress(FileNotFoundError), open(os.path.join(state_dir, name), "rb") as file:
+            entries[FILE_PREFIX + name.encode()] = file.read()
+    if not entries:
+        text = f"Nothing is stored in {state_dir}, so no backup was written."
+        raise Failure(f"{text} If the daemon uses another directory, set system.state_dir in corosync.conf.")
+    try:
+        _write(path, pack_backup(entries, int.from_bytes(os.urandom(8), "little")))
+    except OSError as error:
+        raise Failure(f"Cannot write {path}: {error.strerror}") from None
+    return items(entries)
+
+
+def backup_summary(path: str, found: list[Item]) -> str:
+    """Return the line that confirms a backup."""
+    return f"{path}: {summary(found)}, {os.stat(path).st_size} bytes"
+
+
+def _write(path: str, parts: Iterator[bytes]) -> None:
+    """Write a file atomically, so that an older one stays intact until the new one is complete."""
+    new = f"{path}.new"
+    try:
+        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
+            file.writelines(parts)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(new, path)
+    except OSError:
+        with suppress(OSError):
+            os.unlink(new)
+        raise
+
+
+def restore(path: str) -> list[Item]:
+    """Restore a backup on this node, and return its items. Raises Failure, StateError or LockError."""
+    entries = read_backup(path)
+    restored = items(entries)
+    if kv_records.HEAD_KEY in entries:
+        entries[kv_records.HEAD_KEY] = _advanced(bytes(entries[kv_records.HEAD_KEY]))
+    state_dir = enter_state_directory(state_directory())
+    lock = NodeLock(state_dir)
+    lock.acquire()
+    try:
+        files = JournalFiles(state_dir)
+        found = recover(files.read())
+        if found.entries or found.damage:
+            raise Failure(
+                f"This node already has durable state in {files.path}. To discard it, move this folder away"
+                " on all nodes."
+            )
+        _store_small_files(entries)
+        kept = {key: value for key, value in entries.items() if not key.startswith(FILE_PREFIX)}
+        if kept:
+            content = b"".join(pack_backup(kept, int.from_bytes(os.urandom(8), "little")))
+            files.new_segment(NewSegment(NUMBER, content, len(content)))
+    except OSError as error:
+        raise Failure(f"Cannot write to {state_dir}: {error.strerror}") from None
+    finally:
+        lock.release()
+    return restored
+
+
+def _advanced(head: bytes) -> bytes:
+    """Return the head of a store whose revision is ahead of all that clients have seen since the backup.
+
+    A fixed jump would reuse revisions when one backup is restored twice, so the clock is a lower bound. In
+    nanoseconds, it also outruns the jumps of `go-on`. The nodes get different heads that way, and agree on
+    one by a transfer before they serve.
+    The cluster id changes because the term can go back, which etcd's clients accept only from a new cluster.
+    """
+    store = kv_records.empty_store(head)
+    store.revision = max(store.revision + REVISION_JUMP, min(time.time_ns(), REVISION_MAX))
+    digest = blake2b(kv_records.pack_head(store), digest_size=8).digest()
+    store.cluster = int.from_bytes(digest, "little") >> 1 | 1
+    return kv_records.pack_head(store)
+
+
+def restore_summary(found: list[Item]) -> str:
+    """Return the line that confirms a restore."""
+    return f"{summary(found)}. Restore the same backup on all nodes, then start them."
+
+
+def _store_small_files(entries: Mapping[bytes, bytes | bytearray]) -> None:
+    """Write the backup's SMALL_FILES to the current directory."""
+    failures: list[str] = []
+    files = StoredFiles(failures.append)
+    for name in SMALL_FILES:
+        content = bytes(entries.get(FILE_PREFIX + name.encode(), b""))
+        if name == LOCK_NUMBERS:  # fencing tokens must never decrease
+            content = max(content, files.load(name), key=lambda one: int.from_bytes(one, "little"))
+        if content:
+            files.store(name, content)
+    files.close()
+    if failures:
+        raise Failure(f"Cannot write {failures[0]}")

@@ -1,0 +1,1 @@
+"""The commands that `aisctl` has superseded. They keep their options and output."""

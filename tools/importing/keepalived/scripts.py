@@ -1,0 +1,121 @@
+"""Read a script's command line and its user as keepalived does."""
+
+from __future__ import annotations
+
+import pwd
+import re
+from typing import Final
+
+from aisexec_tools.importing.keepalived.statements import Statement
+
+DEFAULT_USER: Final = "keepalived_script"
+"""keepalived runs scripts as this user if it exists and the file names no other."""
+
+_PART: Final = re.compile(r"""\\(x[0-9a-fA-F]+|c.|[0-7]{1,3}|.)|([^\\])|\\""", re.S)
+_SHELL_SYNTAX: Final = re.compile(r"\|\|?|&&?|;|[12&]?>>?(&[12]|/\S*)?|<(/\S*)?")
+_SHELL_WORDS: Final = ("if", "[[", "!", "exit")
+_ACCOUNT: Final = re.compile(r"\w[\w.@-]*\$?")
+
+
+def split(text: str) -> list[str] | None:
+    """Split text at unquoted spaces. Unlike in a shell, a backslash also works between single quotes.
+
+    Return None if a quote is open or the text has a character that cannot be printed.
+    """
+    words: list[str] = []
+    quote, is_new = "", True
+    for escape, char in _PART.findall(text):
+        if not quote and char.isspace():
+            is_new = True
+            continue
+        if is_new:
+            words.append("")
+            is_new = False
+        if char and char in (quote or "'\""):
+            quote = "" if quote else char
+        else:
+            words[-1] += char or _unescaped(escape)
+    return None if quote or not all(word.isprintable() for word in words) else words
+
+
+def _unescaped(escape: str) -> str:
+    """Return the character that follows a backslash, or NUL for any that is not printable ASCII."""
+    if escape[:1] == "x" and escape[1:]:
+        code = int(escape[-2:].lstrip("x"), 16)
+    elif escape and escape[0] in "01234567":
+        code = int(escape, 8)
+    else:
+        return escape if len(escape) == 1 and escape not in "abEfnrtv" else "\0"
+    return chr(code) if code < 128 else "\0"
+
+
+def command_of(statement: Statement, most: int) -> tuple[list[str], list[str]]:
+    """Return the command in a statement's first argument, and the other arguments, of which `most` are valid.
+
+    The command is empty if the statement is refused.
+    """
+    statement.convert()
+    words = split(statement.source) or []
+    command, others = split(words[1]) if words[1:] else None, words[2:]
+    if not command or not command[0]:
+        statement.refuse("the command is empty, or has an open quote or a control character")
+    elif len(others) > most:
+        statement.refuse(f"keepalived ignores {others[most]!r}; put the whole command in double quotes")
+    elif re.fullmatch(r"</[\w./:-]+", command[0]) and len(command) == 1:
+        return ["/bin/sh", "-c", command[0]], others
+    elif command[0] in _SHELL_WORDS or any(map(_SHELL_SYNTAX.fullmatch, command)):
+        statement.refuse(
+            "only old releases of keepalived give this to a shell; move it into a script, or write /bin/sh -c"
+        )
+    elif "/" in command[0] and not command[0].startswith("/"):
+        statement.refuse("the program has a relative path; write an absolute one")
+    else:
+        return command, others
+    return [], []
+
+
+class Users:
+    """Knows the user that keepalived would have chosen for a script."""
+
+    def __init__(self, global_blocks: list[Statement]) -> None:
+        defaults = [one.accept(2) for block in global_blocks for one in block.statements("script_user")]
+        self._security = [
+            one.accept(0) for block in global_blocks for one in block.statements("enable_script_security")
+        ]
+        # Unlike a tracker's definition, script_user also applies to the scripts above it.
+        self._default = _account(defaults[0], defaults[0].arguments) if defaults else None
+        for one in defaults[1:]:
+            if one.arguments != defaults[0].arguments:
+                one.refuse(f"it contradicts line {defaults[0].line}; name the user of each script instead")
+        for one in self._security:
+            one.differ("aisexec does not check whether other users can change a script that root runs")
+
+    def of(self, script: Statement, named: list[str]) -> str:
+        """Return NAME or NAME:GROUP for a script whose own statement names this user and group, if any."""
+        if named:
+            return _account(script, named)
+        if self._default is not None:
+            return self._default
+        if self._security:
+            script.differ(f"it runs as {DEFAULT_USER}; without that user, keepalived did not run it at all")
+            return DEFAULT_USER
+        if has_default_user():
+            script.differ(f"it runs as {DEFAULT_USER}, because that user exists on this machine")
+            return DEFAULT_USER
+        script.differ(f"it runs as root; keepalived used {DEFAULT_USER} on nodes that have that user")
+        return "root"
+
+
+def has_default_user() -> bool:
+    try:
+        pwd.getpwnam(DEFAULT_USER)
+    except KeyError:
+        return False
+    return True
+
+
+def _account(statement: Statement, names: list[str]) -> str:
+    if names and all(map(_ACCOUNT.fullmatch, names[:2])):
+        return ":".join(names[:2])
+    statement.refuse("it does not name a valid user and group")
+    return ""

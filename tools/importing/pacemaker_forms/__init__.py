@@ -1,0 +1,52 @@
+"""Read a Pacemaker configuration in any of its forms into one tree with the tags and attributes of the CIB.
+
+The root is `cib`, with one `configuration` below it. The readers drop nothing:
+
+* A word or line that a reader does not understand is an unclaimed `unknown` element, below the element in
+  whose text it stands.
+* Where a form does not say what the CIB said, the reader records a difference or a refusal on the element.
+* Input that is no part of the CIB, such as a shell prompt, is a `remark` element with its outcome recorded.
+
+The text forms give many elements no id, and the readers do not invent any.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from aisexec_tools.importing.accounting import Element
+from aisexec_tools.importing.pacemaker_forms.cib import read_cib, xml_start
+from aisexec_tools.importing.pacemaker_forms.crmsh import read_crmsh
+from aisexec_tools.importing.pacemaker_forms.pcs import read_pcs
+from aisexec_tools.importing.reading import UnreadableError
+
+__all__ = ["is_xml", "read", "read_cib", "read_crmsh", "read_pcs"]
+
+_PCS: Final = re.compile(
+    r"^[^\S\n]*(?:Cluster Name:|(?:Corosync|Pacemaker) Nodes:|Resources:|Stonith Devices:"
+    r"|(?:Resource|Group|Clone|Master|Bundle):[^\S\n])",
+    re.M,
+)
+_CRMSH: Final = re.compile(r"\b(?:primitive|group|ms|clone|property|node|rsc_defaults)[^\S\n]+\S|\bxml <")
+
+
+def is_xml(text: str) -> bool:
+    """Return True if the text is XML, possibly below a few other lines."""
+    return xml_start(text) is not None
+
+
+def read(text: str, file: str) -> Element:
+    """Recognise the form of the text and read it. Raise UnreadableError if it is invalid or unknown."""
+    if not text.strip():
+        raise UnreadableError(0, "the file is empty", "save one: cibadmin -Q > cib.xml")
+    if is_xml(text):
+        return read_cib(text, file)
+    if _PCS.search(text):
+        return read_pcs(text, file)
+    if _CRMSH.search(text):
+        return read_crmsh(text, file)
+    raise UnreadableError(
+        0, "this is not a Pacemaker or keepalived configuration",
+        "save one: cibadmin -Q, pcs config, crm configure show, or keepalived.conf",
+    )  # fmt: skip

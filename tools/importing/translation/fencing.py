@@ -1,0 +1,284 @@
+"""Convert fence devices and the fencing topology to sections of corosync.conf."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
+from aisexec.config.limits import LINE_LENGTH_MAX
+from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
+from aisexec_tools.importing.accounting import Element, Outcome
+from aisexec_tools.importing.translation import values
+from aisexec_tools.importing.translation.cluster import Cluster
+from aisexec_tools.importing.translation.resources import META, Resource
+from aisexec_tools.importing.translation.settings import Option, Settings, claim, parsed, refuse_all
+from aisexec_tools.importing.translation.steps import OPERATION_KEYS, Primitive, operation_settings
+
+ONE_MACHINE: Final = re.compile(r"fence_(ipmi|ilo|idrac|drac|imm|redfish|amt|irmc|rsa|rsb|alom|rcd_serial).*")
+"""Matches the agents that switch the machine at their address, whichever node they are asked to fence."""
+
+_DELAY: Final = (
+    "fence_delay applies only with two_node, where the node with fewer services waits for all of it"
+)
+_NOT_RUN: Final = Option((), Outcome.IRRELEVANT, "aisexec does not run this action by itself")
+
+PARAMETERS: Final[Mapping[str, Option]] = {
+    "pcmk_off_action": Option(("off",), Outcome.NOT_CONVERTED, "aisexec always fences with action=off"),
+    "pcmk_on_action": Option(("on",), Outcome.NOT_CONVERTED, "aisexec always uses action=on"),
+    "pcmk_status_action": Option(("status",), Outcome.NOT_CONVERTED, "aisexec always uses action=status"),
+    "pcmk_action_limit": Option((), Outcome.DIFFERENT, "aisexec does not limit the actions of a device"),
+    **{
+        f"pcmk_{action}_retries": Option((), Outcome.DIFFERENT, "fencing is retried until it succeeds")
+        for action in ("off", "reboot", "on", "status")
+    },
+    **{
+        f"pcmk_{action}_{what}": _NOT_RUN
+        for action in ("monitor", "list")
+        for what in ("action", "timeout", "retries")
+    },
+}
+TIMEOUTS: Final = ("pcmk_off_timeout", "pcmk_reboot_timeout", "pcmk_on_timeout", "pcmk_status_timeout")
+
+Levels = list[list[str]]
+
+
+@dataclass(slots=True)
+class Device:
+    """A `fence_device` section."""
+
+    name: str
+    agent: str
+    options: dict[str, str]
+    nodes: dict[str, dict[str, str]]
+    """The options for each node that the device can fence. Without any, it can fence all nodes."""
+    timeout: int
+    unfences: bool
+
+    def lines(self, *, hides_secrets: bool) -> Iterator[str]:
+        def words(first: str, options: Mapping[str, str]) -> str:
+            hidden = {name: "..." for name in options if hides_secrets and SECRET_OPTION.fullmatch(name)}
+            return " ".join([first, *values.assignments({**options, **hidden})])
+
+        yield f"name: {self.name}"
+        yield f"agent: {words(self.agent, self.options)}"
+        yield from (f"node: {words(node, options)}" for node, options in self.nodes.items())
+        if self.timeout:
+            yield f"timeout: {values.duration(self.timeout)}"
+        if self.unfences:
+            yield "unfence: yes"
+
+
+class Fencing:
+    """The fence settings of a CIB. If any is lost, no service is safe to run."""
+
+    def __init__(self, cluster: Cluster, resources: Sequence[Resource]) -> None:
+        self._cluster = cluster
+        self._devices: dict[str, Device] = {}
+        self._levels: dict[str, Levels] = {}
+        properties = cluster.properties
+        self._timeout = properties.parsed("stonith-timeout", values.milliseconds, 0)
+        self._reboots = properties.parsed("stonith-action", _REBOOTS.get, otherwise=True)
+        self._delays = [self._delay(properties, "priority-fencing-delay")]
+        topology = cluster.sections("fencing-topology")
+        if not cluster.has_fencing:
+            for element in (*topology, *(one for resource in resources for one in resource.inputs)):
+                refuse_all(element, "fencing is disabled (stonith-enabled=false), so it is left out")
+            return
+        for resource in resources:
+            cluster.draft.inputs += resource.inputs
+            for primitive in resource.primitives:
+                self._read_device(primitive)
+        cluster.draft.inputs += topology
+        self._read_topology()
+        if not resources:
+            cluster.root.differ(
+                "fencing is enabled but there is no fence device, so Pacemaker starts nothing;"
+                " aisexec starts the services without fencing"
+            )
+        elif lacking := [node for node in cluster.nodes if not self._able(node)]:
+            resources[0].element.differ(f"no device can fence {' '.join(lacking)}; add one")
+
+    def _able(self, node: str) -> list[str]:
+        return [name for name, one in self._devices.items() if not one.nodes or node in one.nodes]
+
+    def _delay(self, settings: Settings, name: str) -> int:
+        """Return a delay, or the longest in a list such as `alpha:0s;beta:10s`."""
+
+        def longest(text: str) -> int | None:
+            found = [
+                values.milliseconds(one.rpartition(":")[2]) for one in re.split(r"[;\s]+", text.strip("; "))
+            ]
+            return None if None in found else max(one or 0 for one in found)
+
+        if delay := settings.parsed(name, longest, 0):
+            settings.differ(
+                name, _DELAY if delay >= SHORTEST_FENCE_MS else "it is too short; fence_delay is 5s"
+            )
+        return delay
+
+    def _read_device(self, primitive: Primitive) -> None:
+        given, meta, element = primitive.parameters, primitive.meta, primitive.element
+        given.judge(PARAMETERS)
+        meta.ignore((*META, "resource-stickiness", "critical", "interleave"), "a fence device is not placed")
+        if meta.parsed("target-role", values.role, "started") == "stopped":
+            meta.refuse("target-role", "a fence device cannot be disabled; remove it or enable it")
+        for operation in primitive.operations:
+            operation_settings(operation, self._cluster).ignore(
+                OPERATION_KEYS, "a fence device is not started"
+            )
+            if operation.get("name") == "monitor":
+                operation.differ("fence devices are not monitored; run 'aisctl node fence-test' regularly")
+            elif operation.get("name") not in ("start", "stop"):
+                operation.differ("a fence device has no such operation; its parameters set the timeouts")
+        self._delays += [self._delay(given, name) for name in ("pcmk_delay_max", "pcmk_delay_base", "delay")]
+        reboots = self._reboots
+        for name in ("action", "pcmk_reboot_action"):
+            reboots = given.parsed(name, _REBOOTS.get, reboots) and self._reboots
+        unfences = any(one.peek("provides") == "unfencing" for one in (meta, given))
+        for one in (meta, given):
+            one.parsed("provides", {"unfencing": True}.get, otherwise=False)
+        own = ("action", "delay", "provides")
+        options = given.assignable(
+            [name for name in given if not name.startswith("pcmk_") and name not in own]
+        )
+        timeouts = {name: given.parsed(name, values.milliseconds, 0) for name in TIMEOUTS}
+        # The timeout of an action that does not fence must not shorten the one for fencing.
+        usual = (
+            0 if timeouts["pcmk_off_timeout"] or timeouts["pcmk_reboot_timeout"] else self._timeout or 60_000
+        )
+        timeout = max(timeouts.values())
+        for name in (name for name, one in timeouts.items() if 0 < one < max(timeout, usual)):
+            given.differ(name, "all actions of a device share the longest timeout")
+        if reboots and not unfences:
+            options["action"] = "reboot"
+        device = Device(
+            primitive.name,
+            primitive.type,
+            options,
+            self._targets(primitive),
+            timeout if timeout > usual else 0,
+            unfences,
+        )
+        if not re.fullmatch(r"fence_\w+", device.agent, re.ASCII) or device.agent in (
+            "fence_legacy",
+            "fence_watchdog",
+        ):
+            element.refuse("aisexec runs only the agents of fence-agents")
+        elif not re.fullmatch(r"[\w.-]+", device.name, re.ASCII) or device.name == DEFAULT_DEVICE:
+            element.refuse("this is not a valid name for a fence device")
+        elif not all(map(_fits, device.lines(hides_secrets=False))):
+            element.refuse(f"a line of corosync.conf cannot have braces or more than {LINE_LENGTH_MAX} bytes")
+        elif len(self._devices) == DEVICES_MAX:
+            element.refuse(f"there are more than {DEVICES_MAX} fence devices")
+        else:
+            self._devices[device.name] = device
+
+    def _targets(self, primitive: Primitive) -> dict[str, dict[str, str]]:
+        given = primitive.parameters
+        argument = given.take("pcmk_host_argument", "plug")
+        listed = re.findall(r"[^\s,;]+", given.take("pcmk_host_list"))
+        entries = [
+            re.split("[:=]", one, maxsplit=1) for one in re.findall(r"[^\s;]+", given.take("pcmk_host_map"))
+        ]
+        plugs = {entry[0]: entry[-1] for entry in entries}
+        if any(len(entry) != 2 or "\\" in entry[1] or ":" in entry[1].partition(",")[2] for entry in entries):
+            given.refuse("pcmk_host_map", "write it as NODE:PLUG;NODE:PLUG")
+        if given.take("pcmk_host_check", "static-list") != "static-list" and (listed or plugs):
+            given.differ("pcmk_host_check", "the device fences exactly the listed nodes")
+        is_fixed = "plug" in given or "port" in given
+        if not listed and not plugs:
+            if is_fixed or argument not in ("plug", "port") or ONE_MACHINE.fullmatch(primitive.type):
+                primitive.element.refuse("the input does not say which node it fences; set pcmk_host_list")
+            else:
+                primitive.element.differ("aisexec does not ask the device for its nodes, and uses it for all")
+        found: dict[str, dict[str, str]] = {}
+        for node in dict.fromkeys((*listed, *plugs)):
+            plug = plugs.get(node, node)
+            if not values.NAME.fullmatch(node) or not values.is_assignable(argument, plug):
+                primitive.element.refuse("a node name or plug is not valid")
+            elif argument in ("plug", "port"):
+                found[node] = {"plug": plug} if node in plugs and not is_fixed else {}
+            else:
+                found[node] = {} if argument == "none" or argument in given else {argument: plug}
+        return found
+
+    def _read_topology(self) -> None:
+        by_node: dict[str, dict[int, list[str]]] = {}
+        for level in self._cluster.children("fencing-topology", "fencing-level"):
+            claim(level)
+            index = parsed(level, "index", values.count, 0)
+            devices = [name.strip() for name in level.take("devices").split(",")]
+            for node in self._level_targets(level):
+                if not set(devices) <= set(self._able(node)):
+                    level.refuse(f"one of its devices is not converted, or cannot fence {node}")
+                elif by_node.setdefault(node, {}).setdefault(index, devices) is not devices:
+                    level.refuse(f"{node} has another level with this index")
+        if by_node:
+            for node in dict.fromkeys((*self._cluster.nodes, *by_node)):
+                levels = [devices for _, devices in sorted(by_node.get(node, {}).items())]
+                self._levels[node] = levels or [[name] for name in self._able(node)]
+        for levels in self._levels.values() or [[[name] for name in self._devices]]:
+            if not _fits(_levels_line(levels)):
+                self._cluster.root.refuse("the fence levels do not fit on one line of corosync.conf")
+                self._cluster.draft.inputs.append(self._cluster.root)
+
+    def _level_targets(self, level: Element) -> list[str]:
+        nodes = self._cluster.nodes
+        found = []
+        if "target-attribute" in level.attributes:
+            name, value = level.take("target-attribute"), level.take("target-value")
+            found = [
+                node
+                for node, attributes in nodes.items()
+                if name in attributes and attributes.peek(name) == value
+            ]
+        elif "target-pattern" in level.attributes:
+            pattern = values.pattern(level.take("target-pattern"))
+            found = [node for node in nodes if pattern and pattern.search(node)]
+        elif values.NAME.fullmatch(level.get("target")):
+            found = [level.take("target")]
+        if not found:
+            level.refuse("it applies to no known node")
+        return found
+
+    def text(self, *, hides_secrets: bool = False) -> str:
+        """Return the sections for corosync.conf, or "" if there is no device."""
+        if not self._devices:
+            return ""
+        lines = ["amf {"]
+        if self._timeout:
+            lines.append(f"    fence_timeout: {values.duration(self._timeout)}")
+        if max(self._delays) >= SHORTEST_FENCE_MS:
+            lines.append(f"    fence_delay: {values.duration(max(self._delays))}")
+        by_node = {node: _levels_line(levels) for node, levels in self._levels.items() if levels}
+        if len(set(by_node.values())) == 1:
+            lines.append(f"    {by_node.popitem()[1]}")
+            by_node.clear()
+        elif not by_node and len(self._devices) > 1:
+            lines.append(f"    {_levels_line([[name] for name in self._devices])}")
+        for device in self._devices.values():
+            inner = device.lines(hides_secrets=hides_secrets)
+            lines += ["    fence_device {", *(f"        {line}" for line in inner), "    }"]
+        lines.append("}")
+        if by_node:
+            lines.append("nodelist {")
+            for node, line in by_node.items():
+                lines += ["    node {", f"        name: {node}", f"        {line}", "    }"]
+            lines.append("}")
+        return "".join(f"{line}\n" for line in lines)
+
+
+_REBOOTS: Final = {"reboot": True, "off": False, "poweroff": False}
+
+
+def _levels_line(levels: Levels) -> str:
+    return f"fence_levels: {', '.join(' + '.join(level) for level in levels)}"
+
+
+def _fits(line: str) -> bool:
+    """Return True if corosync.conf can hold the line. A brace anywhere opens or closes a section."""
+    return len(line.encode()) + 8 <= LINE_LENGTH_MAX and not re.search("[{}]", line)

@@ -1,0 +1,228 @@
+"""Convert a primitive resource and its operations to a step with its options.
+
+An agent becomes a built-in step only if that step can express all its parameters.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from aisexec.config.amf.pacemaker_only import AGENTS
+from aisexec_tools.importing.accounting import Element, Outcome
+from aisexec_tools.importing.translation import values
+from aisexec_tools.importing.translation.cluster import Cluster
+from aisexec_tools.importing.translation.draft import Line
+from aisexec_tools.importing.translation.settings import Option, Setting, Settings, claim
+
+NEED_PACEMAKER: Final = frozenset(
+    {
+        *AGENTS, "remote", "ClusterMon", "SysInfo", "SystemHealth", "HealthCPU", "HealthIOWait",
+        "HealthSMART", "attribute", "ifspeed", "pingd", "diskd", "NodeUtilization", "controld", "o2cb",
+    }
+)  # fmt: skip
+"""The agents that work only with Pacemaker's daemons, or only feed its rules."""
+
+UNUSED_ACTIONS: Final = (
+    "reload", "reload-agent", "migrate_to", "migrate_from", "validate-all", "meta-data", "methods",
+)  # fmt: skip
+
+OPERATION_OPTIONS: Final[Mapping[str, Option]] = {
+    "start-delay": Option(("0",), Outcome.DIFFERENT, "the action is not delayed"),
+    "interval-origin": Option((), Outcome.DIFFERENT, "checks do not run at fixed times of day"),
+    "enabled": Option(("true",), Outcome.DIFFERENT, "the action cannot be disabled"),
+    "record-pending": Option((), Outcome.IRRELEVANT, "it affects only Pacemaker's status"),
+    "requires": Option(
+        ("fencing", "unfencing"), Outcome.DIFFERENT, "every start waits for quorum and fencing"
+    ),
+    **dict.fromkeys(
+        ("OCF_CHECK_LEVEL", "depth"),
+        Option(("0",), Outcome.NOT_CONVERTED, "aisexec runs only the basic monitor"),
+    ),
+}
+OPERATION_KEYS: Final = ("timeout", "interval", "on-fail", "role", *OPERATION_OPTIONS)
+
+_WORD: Final = re.compile(r"[\w/][\w/.,:@=+%-]*")
+_TYPE: Final = re.compile(r"[\w.-]+")
+_UNIT_SUFFIX: Final = re.compile(
+    r"\.(service|socket|mount|automount|timer|path|target|swap|slice|scope|device)$"
+)
+
+
+@dataclass(slots=True, eq=False)
+class Primitive:
+    """A primitive with what it inherits from its template, its parents and the defaults."""
+
+    element: Element
+    agent: Element
+    """The primitive or its template, whichever names the agent."""
+    parameters: Settings
+    meta: Settings
+    operations: list[Element]
+
+    @property
+    def name(self) -> str:
+        return self.element.get("id")
+
+    @property
+    def type(self) -> str:
+        return self.agent.get("type")
+
+    @property
+    def standard(self) -> str:
+        return self.agent.get("class")
+
+
+@dataclass(slots=True, eq=False)
+class Step:
+    """A step's own line and its options."""
+
+    primitive: Primitive
+    key: str
+    value: str
+    options: list[Line] = field(default_factory=list)
+
+
+def step_of(primitive: Primitive, *, is_clone: bool) -> Step:
+    """Return the step that replaces a primitive, still without its operations."""
+    agent, name, step = primitive.agent, primitive.type, None
+    if primitive.standard in ("systemd", "service", "lsb") and _WORD.fullmatch(name.replace("\\", "")):
+        return _unit(primitive)
+    if primitive.standard != "ocf" or not all(
+        _TYPE.fullmatch(word) for word in (agent.get("provider"), name)
+    ):
+        agent.refuse("aisexec runs only OCF agents, systemd units and LSB scripts with valid names")
+    elif name in NEED_PACEMAKER:
+        instead = "; use ocf:aisexec:dlm, as in docs/operating/gfs2.md" if name == "controld" else ""
+        agent.refuse(f"the agent {name} needs Pacemaker{instead}")
+    elif agent.get("provider") == "heartbeat" and name in ("IPaddr2", "IPaddr", "IPv6addr"):
+        if is_clone:
+            primitive.element.refuse("an address can be on only one node")
+        step = _address(primitive)
+    elif (agent.get("provider"), name, is_clone) == ("heartbeat", "Filesystem", False):
+        step = _mount(primitive)
+    if step is not None:
+        return step
+    words = values.assignments(primitive.parameters.assignable(primitive.parameters))
+    return Step(primitive, "agent", " ".join([f"ocf:{agent.get('provider')}:{name}", *words]))
+
+
+def _unit(primitive: Primitive) -> Step:
+    name = primitive.type
+    step = Step(primitive, "unit", name if _UNIT_SUFFIX.search(name) else f"{name}.service")
+    if primitive.standard == "lsb":
+        # The unit that systemd generates from a script stays active when the daemon dies.
+        step.options.append(("check", f"/etc/init.d/{name} status"))
+        primitive.element.differ("systemd starts and stops the script, through the unit that it generates")
+    elif primitive.standard == "service":
+        primitive.element.differ("the systemd unit is used, even if there is an LSB script of that name")
+    return step
+
+
+def _address(primitive: Primitive) -> Step | None:
+    given = primitive.parameters
+    key = "ipv6addr" if primitive.type == "IPv6addr" else "ip"
+    device = given.peek("nic")
+    if not set(given) <= {key, "cidr_netmask", "nic"} or not re.fullmatch(r"([A-Za-z][\w.-]*)?", device):
+        return None
+    try:
+        address = ipaddress.ip_interface(f"{given.peek(key)}/{given.peek('cidr_netmask')}")
+    except ValueError:
+        return None  # Without a prefix length, only the agent can find it out on the node.
+    if "%" in given.peek(key):
+        return None
+    given.assignable(given)
+    return Step(primitive, "address", f"{address.with_prefixlen} {device}".rstrip())
+
+
+def _mount(primitive: Primitive) -> Step | None:
+    given = primitive.parameters
+    names = ("device", "directory", "fstype", "options")
+    words = [given.peek(name) for name in names[: 4 if given.peek("options") else 3]]
+    if found := re.fullmatch(r"-([UL])\s*(\S+)", words[0]):
+        words[0] = f"{'UUID' if found[1] == 'U' else 'LABEL'}={found[2]}"
+    words[1] = words[1].rstrip("/")
+    if not set(given) <= set(names) or not all(map(_WORD.fullmatch, words)):
+        return None
+    given.assignable(given)
+    return Step(primitive, "mount", " ".join(words))
+
+
+def operation_settings(operation: Element, cluster: Cluster) -> Settings:
+    """Return an operation's own settings."""
+    claim(operation, "name")
+    own = Settings(
+        (name, Setting(operation, name)) for name in OPERATION_KEYS if name in operation.attributes
+    )
+    return (
+        own
+        + cluster.sets.read(operation, "meta_attributes")
+        + cluster.sets.read(operation, "instance_attributes")
+    )
+
+
+def add_operations(step: Step, cluster: Cluster, *, has_options: bool, is_promotable: bool) -> None:
+    """Convert timeouts and intervals. `has_options` is False if amf.conf cannot give this step any."""
+    primitive = step.primitive
+    implied = ["start", "stop", "monitor", *(("promote", "demote", "notify") if is_promotable else ())]
+    declared = {one.get("name") for one in primitive.operations}
+    operations = primitive.operations + [
+        Element("op", {"name": one}) for one in implied if one not in declared
+    ]
+    times: dict[str, list[tuple[int, Settings, str]]] = {}
+    for operation in operations:
+        action = "monitor" if operation.get("name") == "status" else operation.get("name")
+        subject = {"rsc_expression": primitive.agent, "op_expression": operation}
+        own = operation_settings(operation, cluster)
+        if action in UNUSED_ACTIONS or (action in ("promote", "demote", "notify") and step.key != "agent"):
+            own.ignore(OPERATION_KEYS, "aisexec does not run this action")
+            continue
+        if action not in ("start", "stop", "monitor", "promote", "demote", "notify"):
+            operation.refuse("aisexec does not run this action")
+        settings = own + cluster.defaults("op_defaults", subject)
+        settings.judge(OPERATION_OPTIONS)
+        _check_failure_policy(action, settings, cluster)
+        settings.parsed("role", values.role, "")
+        if interval := own.parsed("interval", values.milliseconds, 0):
+            if action == "monitor":
+                times.setdefault("every", []).append((interval, own, "interval"))
+            else:
+                own.refuse("interval", "only a monitor can recur")
+        if timeout := settings.parsed("timeout", values.milliseconds, 0):
+            key = "check_timeout" if action == "monitor" else action
+            times.setdefault(key, []).append((timeout, settings, "timeout"))
+    timeouts = []
+    for key, found in times.items():
+        chosen = (min if key == "every" else max)(ms for ms, _, _ in found)
+        is_fixed = not has_options or (step.key == "address" and key != "start")
+        for ms, settings, name in found:
+            if is_fixed:
+                settings.differ(name, f"the built-in {step.key} step uses its own timeouts and checks")
+            elif ms != chosen:
+                settings.differ(
+                    name, "all roles share one monitor: the shortest interval, the longest timeout"
+                )
+        if key in ("promote", "demote", "notify"):
+            timeouts.append(f"{key}={values.duration(chosen)}")
+        elif not is_fixed:
+            step.options.append((key, values.duration(chosen)))
+    if timeouts:
+        step.options.append(("timeouts", " ".join(sorted(timeouts))))
+    step.options.sort()
+
+
+def _check_failure_policy(action: str, settings: Settings, cluster: Cluster) -> None:
+    if action != "stop":
+        usual, reason = "restart", "aisexec restarts a failed step, and then moves its service"
+    elif cluster.has_fencing:
+        usual, reason = (
+            "fence",
+            "a failed stop fences the node, unless 'fence_failed_stop: no' is set for all",
+        )
+    else:
+        usual, reason = "block", "without fencing, a failed stop is retried"
+    if settings.take("on-fail", usual).lower() != usual:
+        settings.refuse("on-fail", reason)

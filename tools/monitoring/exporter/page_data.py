@@ -1,0 +1,119 @@
+"""Build the JSON that the status page displays, with the same texts as aisexec-top."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from aisexec_tools.common.health import NodeHealth, ServiceHealth
+from aisexec_tools.monitoring.top import text as top_text
+from aisexec_tools.monitoring.top.kinds import Kind
+from aisexec_tools.monitoring.top.state import Reading
+from aisexec_tools.monitoring.top.text import printable
+from aisexec_tools.monitoring.top.timeline import CRITICAL, Event, Timeline, collapse_repeats, trim_events
+
+EVENTS_MAX: Final = 300
+"""Maximum number of events in the page's timeline."""
+
+
+def of_health(reading: Reading) -> str:
+    """Return the cluster's health as JSON. It is sent apart from the statistics, which change more often."""
+    health = reading.health
+    return json.dumps(
+        {
+            "name": printable(health.name),
+            "state": health.state.value,
+            "summary": printable(health.summary),
+            "notes": top_text.notes(reading),
+            "counts": top_text.counts(health),
+            "services": [_entry(each, _place(each)) for each in top_text.worst_first(health)],
+            "nodes": [_entry(each, "this node" if each.name == health.here else "") for each in health.nodes],
+        }
+    )
+
+
+def _entry(entry: ServiceHealth | NodeHealth, place: str) -> dict[str, object]:
+    return {
+        "name": printable(entry.name),
+        "state": entry.state.value,
+        "place": printable(place),
+        "reason": printable(entry.reason),
+        "next_step": printable(entry.next_step),
+        "may_lose_data": entry.may_lose_data,
+        "since": entry.since,
+    }
+
+
+def _place(service: ServiceHealth) -> str:
+    roles = (("active", service.active), ("standby", service.standby))
+    return " · ".join(f"{role} on {', '.join(nodes)}" for role, nodes in roles if nodes)
+
+
+def of_cluster(timeline: Timeline, reading: Reading) -> str:
+    """Return the membership, the links, the clients and the token statistics as JSON."""
+    facts = top_text.traffic_facts(reading, timeline.rates())
+    return json.dumps(
+        {
+            "time": reading.clock,
+            "headline": top_text.headline(reading),
+            "quorum": f"Quorum: {top_text.quorum_fact(reading).text}".replace("  ", " · "),
+            "facts": [{"label": fact.label, "text": fact.text, "grave": fact.critical} for fact in facts],
+            "ring": _ring(reading),
+            "tables": [_table(table) for table in _tables(timeline, reading)],
+        }
+    )
+
+
+def _ring(reading: Reading) -> dict[str, object]:
+    return {
+        "nodes": [
+            {
+                "id": node.nodeid,
+                "name": printable(node.label),
+                "state": node.status,
+                "local": node.local,
+            }
+            for node in reading.nodes
+        ],
+        "links": [
+            {"to": link.nodeid, "number": link.number, "up": link.connected, "ms": f"{link.latency:.2f}"}
+            for link in reading.links
+        ],
+    }
+
+
+def _tables(timeline: Timeline, reading: Reading) -> Iterable[top_text.Table]:
+    yield from top_text.more_tables(reading)
+    yield top_text.Table("membership", top_text.NODE_COLUMNS, top_text.node_rows(timeline))
+    yield top_text.Table("links", top_text.LINK_COLUMNS, top_text.link_rows(timeline))
+    yield top_text.Table("programs", top_text.CLIENT_COLUMNS, top_text.client_rows(timeline, PROGRAMS_MAX))
+
+
+PROGRAMS_MAX: Final = 20
+"""The page lists this many of the busiest clients."""
+
+
+def _table(table: top_text.Table) -> dict[str, object]:
+    numeric = [column in top_text.NUMERIC for column in table.columns]
+    return {**table._asdict(), "numeric": numeric}
+
+
+def of_events(events: Iterable[Event]) -> str:
+    """Return the events, newest first, and the explanation of each kind as JSON."""
+    latest = deque(collapse_repeats(events, time.time()))
+    trim_events(latest, EVENTS_MAX)
+    return json.dumps(
+        {
+            "kinds": {
+                kind.name: {"meaning": kind.meaning, "advice": kind.advice, "grave": kind in CRITICAL}
+                for kind in Kind
+            },
+            "events": [
+                {"time": each.clock, "kind": each.kind.name, "text": printable(each.text)}
+                for each in reversed(latest)
+            ],
+        }
+    )

@@ -1,0 +1,635 @@
+"""Every key of the statistics map, with its description and its Prometheus metric.
+
+`python -m aisexec_tools.monitoring.exporter.document` generates the manual's table from this one.
+
+A placeholder in a key becomes a label of the metric. `{label:tx,rx}` matches one of the listed words.
+`{label=KIND}` matches any word and appears as KIND in the manual. `{le=N}` is a histogram's bucket bound.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Final
+
+PREFIX: Final = "aisexec_"
+"""The prefix of all metric names."""
+MILLI, MICRO = 1000, 1_000_000
+"""Units per second."""
+
+PLACE: Final = re.compile(r"{(\w+)([:=])([\w,]+)}")
+MARKDOWN_LINK: Final = re.compile(r"\[(.*?)\]\(.*?\)")
+SMALL_UNIT: Final = re.compile(r"(?:milli|micro)seconds")
+TYPE_NOTE: Final = re.compile(r" \((?:u8|i32|u32|float|str)(?:, [^)]*)?\)")
+
+
+class Statistic:
+    """A family of statistics keys.
+
+    `meaning` starts with `* ` if corosync lacks the keys. `metric` is the name without PREFIX, and the suffix
+    `_total` makes it a counter. It is empty if another metric covers the keys or they are useless as a time
+    series. A key's value is divided by `unit` to give the metric's value.
+    """
+
+    def __init__(self, key: str, meaning: str, metric: str = "", unit: int = 1) -> None:
+        self.key = key
+        self.meaning = meaning
+        self.metric = PREFIX + metric if metric else ""
+        self.unit = unit
+        self.labels = tuple(match[1] for match in PLACE.finditer(key))
+
+    @cached_property
+    def pattern(self) -> re.Pattern[str]:
+        """A regular expression that matches the keys, with a named group for each label."""
+        return re.compile("".join(self._pattern_parts()))
+
+    def _pattern_parts(self) -> Iterator[str]:
+        end = 0
+        for place in PLACE.finditer(self.key):
+            yield re.escape(self.key[end : place.start()])
+            words = "[^.]+" if place[2] == "=" else place[3].replace(",", "|")
+            yield f"(?P<{place[1]}>{words})"
+            end = place.end()
+        yield re.escape(self.key[end:])
+
+    @property
+    def is_histogram(self) -> bool:
+        """True if the keys are the buckets of a histogram with power-of-two bounds."""
+        return "le" in self.labels
+
+    @property
+    def written(self) -> str:
+        """The key pattern as written in the manual."""
+        return PLACE.sub(lambda place: place[3] if place[2] == "=" else f"{{{place[3]}}}", self.key)
+
+    @property
+    def help(self) -> str:
+        """The metric's help text: the description without Markdown, followed by the key."""
+        text = TYPE_NOTE.sub("", MARKDOWN_LINK.sub(r"\1", self.meaning.removeprefix("* "))).replace("`", "")
+        if self.unit != 1:
+            text = SMALL_UNIT.sub("seconds", text)
+        return f"{text[:1].upper()}{text[1:]} ({self.written})"
+
+
+LINK = "stats.knet.node{node=N}.link{link=L}."
+CLIENT = "stats.ipcs.service0.PID.ID."
+
+STATISTICS: Final = (
+    Statistic("stats.srp.orf_token_{direction:tx,rx}", "tokens sent and received", "totem_tokens_total"),
+    Statistic(
+        "stats.srp.mcast_{direction:tx,rx}",
+        "message frames sent and received",
+        "totem_message_frames_total",
+    ),
+    Statistic(
+        "stats.srp.mcast_retx",
+        "frames retransmitted at another node's request",
+        "totem_retransmitted_frames_total",
+    ),
+    Statistic(
+        "stats.srp.memb_join_{direction:tx,rx}", "JOIN messages sent and received", "totem_joins_total"
+    ),
+    Statistic(
+        "stats.srp.memb_commit_token_{direction:tx,rx}",
+        "commit tokens sent and received",
+        "totem_commit_tokens_total",
+    ),
+    Statistic(
+        "stats.srp.memb_merge_detect_{direction:tx,rx}",
+        "MERGE DETECT messages, which an idle ring sends to find other partitions",
+        "totem_merge_detects_total",
+    ),
+    Statistic(
+        "stats.srp.token_hold_cancel_{direction:tx,rx}",
+        "HOLD CANCEL messages, which a member of an idle ring sends to request the token",
+        "totem_hold_cancels_total",
+    ),
+    Statistic(
+        "stats.srp.{state:operational,gather,commit,recovery}_entered",
+        "times this node entered the Totem state",
+        "totem_state_entries_total",
+    ),
+    Statistic(
+        "stats.srp.{state:operational,gather,commit,recovery}_token_lost",
+        "token timeouts in the Totem state",
+        "totem_token_losses_total",
+    ),
+    Statistic(
+        "stats.srp.consensus_timeouts",
+        "consensus timeouts, which occur when a node does not respond",
+        "totem_consensus_timeouts_total",
+    ),
+    Statistic(
+        "stats.srp.continuous_gather",
+        "consecutive failed attempts to form a ring (u32)",
+        "totem_failed_attempts_in_a_row",
+    ),
+    Statistic(
+        "stats.srp.firewall_enabled_or_nic_failure",
+        "1 after more than three consecutive failed attempts to form a ring (u8)",
+        "totem_network_fault",
+    ),
+    Statistic(
+        "stats.srp.continuous_sendmsg_failures",
+        "consecutive frames that could not be sent (u32)",
+        "totem_send_failures_in_a_row",
+    ),
+    Statistic(
+        "stats.srp.time_since_token_last_received",
+        "milliseconds since the token was last received",
+        "totem_token_age_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.srp.mtt_rx_token",
+        "token rotation time in milliseconds, mean of the last 100 (u32)",
+        "totem_token_interval_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.srp.avg_token_workload",
+        "milliseconds from receiving the token to forwarding it, mean of the last 100 (u32)",
+        "totem_token_workload_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.srp.avg_backlog_calc",
+        "frames queued when the token arrived, mean of the last 100 (u32)",
+        "totem_backlog_frames",
+    ),
+    Statistic(
+        "stats.srp.token_hold_us_below_{le=N}",
+        "* histogram of the microseconds from receiving the token to forwarding it, excluding holds on an"
+        " idle ring",
+        "totem_token_hold_seconds",
+        MICRO,
+    ),
+    Statistic("stats.srp.token_hold_us_sum", "* sum of the token hold times"),
+    Statistic(
+        "stats.srp.token_hold_us_longest.{cause=KIND}",
+        "* longest token hold time in microseconds, by cause; only holds of 1 ms or more",
+        "totem_token_hold_longest_seconds",
+        MICRO,
+    ),
+    Statistic(
+        "stats.srp.rx_msg_dropped",
+        "received frames that were dropped as unusable",
+        "totem_unusable_frames_total",
+    ),
+    Statistic(
+        "stats.srp.dropped.{reason=KIND}",
+        "* frames dropped as unusable or late, by reason",
+        "totem_dropped_frames_total",
+    ),
+    Statistic(
+        "stats.srp.surveys",
+        "* memberships formed by probing the connectivity between all nodes",
+        "totem_surveys_total",
+    ),
+    Statistic(
+        "stats.srp.broken_pairs.{pair=A_B}",
+        "* 1 while node B receives nothing from node A",
+        "totem_broken_pairs",
+    ),
+    Statistic(
+        "stats.srp.broken_pairs_seen",
+        "* times a broken path between two nodes was detected",
+        "totem_broken_pairs_seen_total",
+    ),
+    Statistic(
+        "stats.srp.exclusions",
+        "* times nodes were excluded because of broken links",
+        "totem_exclusions_total",
+    ),
+    Statistic(
+        "stats.srp.excluded", "* nodes currently excluded because of broken links", "totem_excluded_nodes"
+    ),
+    Statistic(
+        "stats.srp.excluded_ignored",
+        "* frames ignored because their sender is excluded",
+        "totem_excluded_frames_total",
+    ),
+    Statistic(
+        "stats.pg.msg_queue_avail",
+        "free slots in the send queue (u32). corosync always reports 0",
+        "totem_send_queue_free_frames",
+    ),
+    Statistic("stats.pg.msg_reserved", "frames in the send queue (u32)", "totem_send_queue_frames"),
+    Statistic(
+        "stats.schedmiss.0.timestamp",
+        "time of the last scheduling pause of the daemon, in milliseconds since 1970; index 0 is the latest"
+        " of ten",
+        "not_scheduled_timestamp_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.schedmiss.0.delay",
+        "length of the last scheduling pause in milliseconds (float)",
+        "not_scheduled_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.net.{direction:received,sent}_frames",
+        "* Totem frames received and sent",
+        "network_frames_total",
+    ),
+    Statistic(
+        "stats.net.{direction:received,sent}_bytes", "* Totem bytes received and sent", "network_bytes_total"
+    ),
+    Statistic(
+        "stats.net.{direction:send,receive}_errors",
+        "* failed send and receive system calls",
+        "network_errors_total",
+    ),
+    Statistic(
+        "stats.net.send_dropped",
+        "* frames lost because a send buffer or device queue was full",
+        "network_send_dropped_total",
+    ),
+    Statistic(
+        "stats.net.continuous_send_failures",
+        "* failed sends since the last successful one",
+        "network_send_failures_in_a_row",
+    ),
+    Statistic(
+        "stats.net.unknown_nodes",
+        "* frames addressed to members that are not in the nodelist",
+        "network_unknown_nodes_total",
+    ),
+    Statistic(
+        "stats.net.rejected_{reason:unlisted,oversized}",
+        "* datagrams rejected because their source is not in the nodelist, or because they are too long",
+        "network_rejected_datagrams_total",
+    ),
+    Statistic(
+        "stats.net.refused.{reason=KIND}",
+        "* datagrams that failed the `secauth` or `crypto_hash` check, by reason",
+        "network_refused_datagrams_total",
+    ),
+    Statistic(
+        "stats.net.handshakes_sent",
+        "* handshake frames sent, with which nodes of an encrypted cluster prove that they are alive",
+        "network_handshakes_total",
+    ),
+    Statistic("stats.net.own_echoes", "* this node's own multicasts, looped back by the kernel"),
+    Statistic("stats.net.test_dropped", "* frames dropped on purpose by a test"),
+    Statistic(f"{LINK}enabled", "1 if link L to node N is configured (u8)", "link_enabled"),
+    Statistic(f"{LINK}connected", "1 while the link is up (u8)", "link_up"),
+    Statistic(f"{LINK}mtu", "frame bytes that fit in one datagram on the link (u32)", "link_mtu_bytes"),
+    Statistic(
+        f"{LINK}latency_ave",
+        "mean round-trip time of the link in microseconds (u32)",
+        "link_latency_seconds",
+        MICRO,
+    ),
+    Statistic(
+        f"{LINK}latency_min",
+        "minimum round-trip time of the link in microseconds (u32)",
+        "link_latency_min_seconds",
+        MICRO,
+    ),
+    Statistic(
+        f"{LINK}latency_max",
+        "maximum round-trip time of the link in microseconds (u32)",
+        "link_latency_max_seconds",
+        MICRO,
+    ),
+    Statistic(f"{LINK}latency_samples", "number of pings in the latency figures (u32)"),
+    Statistic(
+        f"{LINK}{{state:up,down}}_count", "times the link came up and went down (u32)", "link_changes_total"
+    ),
+    Statistic(
+        f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_packets",
+        "packets on the link, by type; `pmtu` packets probe the path MTU",
+        "link_packets_total",
+    ),
+    Statistic(
+        f"{LINK}{{direction:tx,rx}}_total_bytes", "bytes of all packet types on the link", "link_bytes_total"
+    ),
+    Statistic(
+        f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_bytes", "bytes on the link, by packet type"
+    ),
+    Statistic(f"{LINK}{{direction:tx,rx}}_total_packets", "packets of all types on the link"),
+    Statistic(f"{LINK}tx_total_errors", "failed send system calls on the link", "link_errors_total"),
+    Statistic(
+        f"{LINK}tx_{{type:data,ping,pong,pmtu}}_{{what:errors,retries}}",
+        "send errors and retries, by packet type (u32)",
+    ),
+    Statistic(
+        f"{LINK}rx_total_retries",
+        "send retries on the link; the misleading key name is corosync's",
+        "link_retries_total",
+    ),
+    Statistic(
+        "stats.knet.handle.tx_uncompressed_packets",
+        "packets sent uncompressed because compression did not pay",
+    ),
+    Statistic(
+        "stats.knet.handle.{direction:tx,rx}_compressed_{what:packets,original_bytes,size_bytes}",
+        "compressed packets, and their size before and after compression",
+    ),
+    Statistic(
+        "stats.knet.handle.{direction:tx,rx}_crypt_packets",
+        "packets encrypted and decrypted",
+        "link_encrypted_packets_total",
+    ),
+    Statistic("stats.knet.handle.tx_crypt_byte_overhead", "bytes added by encryption"),
+    Statistic(
+        "stats.knet.handle.{direction:tx,rx}_{what:crypt,compress}_time_{which:min,max,ave}",
+        "nanoseconds to encrypt, decrypt, compress or decompress a packet",
+    ),
+    Statistic(
+        "stats.loop.gap_us_below_{le=N}",
+        "* histogram of the microseconds between two polls of the sockets, excluding idle time",
+        "loop_gap_seconds",
+        MICRO,
+    ),
+    Statistic("stats.loop.gap_us_sum", "* sum of the times between polls"),
+    Statistic(
+        "stats.loop.gap_us_longest.{cause=KIND}",
+        "* longest time between two polls in microseconds, by cause; only gaps of 1 ms or more",
+        "loop_gap_longest_seconds",
+        MICRO,
+    ),
+    Statistic(
+        "stats.loop.frames_per_receive_below_{le=N}",
+        "* histogram of the frames read in one batch",
+        "loop_frames_per_receive",
+    ),
+    Statistic("stats.loop.frames_per_receive_sum", "* total frames read in batches"),
+    Statistic(
+        "stats.loop.waits_for_readers",
+        "* times the token was held longer because local clients read too slowly",
+        "loop_waits_for_readers_total",
+    ),
+    Statistic("stats.gc.collections", "* Python garbage collections", "gc_collections_total"),
+    Statistic("stats.gc.full", "* full garbage collections", "gc_full_collections_total"),
+    Statistic("stats.gc.objects", "* objects freed by garbage collection", "gc_objects_total"),
+    Statistic("stats.gc.us", "* total microseconds spent in garbage collection", "gc_seconds_total", MICRO),
+    Statistic(
+        "stats.gc.longest_us", "* longest garbage collection in microseconds", "gc_longest_seconds", MICRO
+    ),
+    Statistic(
+        "stats.gc.us_each_below_{le=N}",
+        "* histogram of the microseconds per garbage collection",
+        "gc_duration_seconds",
+        MICRO,
+    ),
+    Statistic("stats.gc.us_each_sum", "* sum of the garbage collection times"),
+    Statistic(
+        "stats.gc.not_after_token",
+        "* garbage collections that could not be deferred until the token was forwarded",
+        "gc_not_after_token_total",
+    ),
+    Statistic("stats.ipcs.global.active", "open client connections", "connections"),
+    Statistic("stats.ipcs.global.closed", "client connections closed", "connections_closed_total"),
+    Statistic("stats.ipcs.global.accepted", "* client connections accepted", "connections_accepted_total"),
+    Statistic(
+        "stats.ipcs.global.refused.{reason=KIND}",
+        "* client connections refused, by reason",
+        "connections_refused_total",
+    ),
+    Statistic(
+        "stats.ipcs.global.cut_off.{reason=KIND}",
+        "* client connections closed by the daemon, by reason",
+        "connections_cut_off_total",
+    ),
+    Statistic(
+        "stats.ipcs.global.half_open_dropped",
+        "* connections dropped because they sent no setup request",
+        "connections_half_open_total",
+    ),
+    Statistic(
+        "stats.ipcs.global.put_off",
+        "* requests deferred because the send queue was full",
+        "requests_put_off_total",
+    ),
+    Statistic(
+        "stats.ipcs.global.turns_cut",
+        "* event loop turns that reached their time limit with client requests still pending",
+        "loop_turns_cut_total",
+    ),
+    Statistic(
+        "stats.ipcs.global.requests_per_turn_below_{le=N}",
+        "* histogram of the requests handled in one event loop turn",
+        "loop_requests_per_turn",
+    ),
+    Statistic("stats.ipcs.global.requests_per_turn_sum", "* total requests handled in event loop turns"),
+    Statistic(
+        "stats.ipcs.global.events_per_notification_below_{le=N}",
+        "* histogram of the events delivered to a client per notification",
+        "loop_events_per_notification",
+    ),
+    Statistic("stats.ipcs.global.events_per_notification_sum", "* total events delivered with notifications"),
+    Statistic(
+        f"{CLIENT}procname",
+        "the client's process name (str); service 0 is cmap, 1 cfg, 2 cpg, 3 quorum, 5 votequorum, 17 evs,"
+        " 18 clm, 19 ckpt, 20 evt, 21 lck, 22 msg, 23 amf, 25 kv. `ID` is the connection number; corosync"
+        " shows a memory address there",
+    ),
+    Statistic(
+        f"{CLIENT}{{what:requests,responses,dispatched}}", "the connection's requests, responses and events"
+    ),
+    Statistic(
+        f"{CLIENT}{{what:queueing,queued,sent}}",
+        "1 while events are queued because the client is not reading (i32); events queued now; events sent"
+        " from the queue (u32)",
+    ),
+    Statistic(
+        f"{CLIENT}{{what:invalid_request,overload}}",
+        "requests rejected as invalid; requests deferred by overload",
+    ),
+    Statistic(
+        f"{CLIENT}{{what:flow_control,flow_control_count}}",
+        "2 while the client may not multicast (u32); number of changes of that state",
+    ),
+    Statistic(
+        f"{CLIENT}{{what:send_retries,recv_retries}}",
+        "notifications delayed because the client's socket was full; reads that found a request not yet"
+        " written",
+    ),
+    Statistic("stats.cfg.reloads", "* configuration reloads", "cfg_reloads_total"),
+    Statistic(
+        "stats.cfg.reloads_refused", "* configuration reloads that were refused", "cfg_reloads_refused_total"
+    ),
+    Statistic(
+        "stats.cfg.reload_files_broken",
+        "* reloads that found errors in this node's files",
+        "cfg_reload_files_broken_total",
+    ),
+    Statistic("stats.cpg.groups", "* process groups in the cluster", "cpg_groups"),
+    Statistic("stats.cpg.processes", "* members of process groups in the cluster", "cpg_processes"),
+    Statistic("stats.cpg.joins_put_off", "* joins answered with TRY_AGAIN", "cpg_joins_put_off_total"),
+    Statistic(
+        "stats.cpg.iterations_dropped",
+        "* group iterations dropped because a limit was reached",
+        "cpg_iterations_dropped_total",
+    ),
+    Statistic("stats.evs.groups", "* EVS groups joined by clients on this node", "evs_groups"),
+    Statistic("stats.evs.joined", "* EVS group memberships of clients on this node", "evs_memberships"),
+    Statistic("stats.evt.channels", "* event channels in the cluster", "evt_channels"),
+    Statistic("stats.evt.retained_events", "* retained events in the cluster", "evt_retained_events"),
+    Statistic("stats.evt.retained_bytes", "* bytes of retained events", "evt_retained_bytes"),
+    Statistic(
+        "stats.evt.waiting_events",
+        "* events that clients on this node have not read yet",
+        "evt_waiting_events",
+    ),
+    Statistic(
+        "stats.evt.clients_bytes",
+        "* bytes of unread events, limited by `evt.clients_bytes`",
+        "evt_waiting_bytes",
+    ),
+    Statistic(
+        "stats.evt.lost_events",
+        "* events dropped because a client on this node read too slowly",
+        "evt_lost_events_total",
+    ),
+    Statistic("stats.amf.services", "* services in [amf.conf](amf.md)", "amf_services"),
+    Statistic(
+        "stats.amf.services_without_active",
+        "* services with no active assignment known to this node",
+        "amf_services_without_active",
+    ),
+    Statistic("stats.amf.assignments", "* active and standby assignments in the cluster", "amf_assignments"),
+    Statistic("stats.amf.restarts", "* component restarts on this node", "amf_restarts_total"),
+    Statistic(
+        "stats.amf.failovers",
+        "* service failures that caused a failover, in the cluster",
+        "amf_failovers_total",
+    ),
+    Statistic("stats.amf.switchovers", "* planned service moves, in the cluster", "amf_switchovers_total"),
+    Statistic(
+        "stats.amf.components",
+        "* components, such as processes and virtual IPs, running on this node",
+        "amf_components",
+    ),
+    Statistic(
+        "stats.amf.units_failed",
+        "* failed service units in the cluster, which get no assignment until they are repaired",
+        "amf_failed_units",
+    ),
+    Statistic(
+        "stats.amf.commands_failed",
+        "* failed service commands on this node, including checks",
+        "amf_commands_failed_total",
+    ),
+    Statistic(
+        "stats.amf.healthchecks_late",
+        "* health checks that components on this node did not answer in time",
+        "amf_healthchecks_late_total",
+    ),
+    Statistic(
+        "stats.amf.takeover_ms_last",
+        "* duration of the last takeover: how long the service had no active assignment",
+        "amf_takeover_last_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.amf.takeover_ms_max",
+        "* duration of the longest takeover",
+        "amf_takeover_longest_seconds",
+        MILLI,
+    ),
+    Statistic(
+        "stats.amf.lease_ms_left",
+        "* remaining lease: how long this node may keep running its services if it loses contact now",
+        "amf_lease_seconds",
+        MILLI,
+    ),
+    Statistic("stats.lck.resources", "* lock names open in the cluster", "lck_resources"),
+    Statistic("stats.lck.locks", "* locks held in the cluster", "lck_locks"),
+    Statistic("stats.lck.waiting", "* lock requests waiting in the cluster", "lck_waiting_requests"),
+    Statistic("stats.lck.granted", "* locks granted to clients on this node", "lck_granted_total"),
+    Statistic(
+        "stats.lck.timed_out", "* lock requests of local clients that timed out", "lck_timed_out_total"
+    ),
+    Statistic(
+        "stats.lck.deadlocks",
+        "* lock requests of local clients refused because of a deadlock",
+        "lck_deadlocks_total",
+    ),
+    Statistic("stats.lck.lost", "* locks lost by clients on this node", "lck_lost_total"),
+    Statistic("stats.msg.queues", "* message queues in the cluster", "msg_queues"),
+    Statistic("stats.msg.groups", "* queue groups in the cluster", "msg_queue_groups"),
+    Statistic("stats.msg.messages", "* messages waiting in queues", "msg_waiting_messages"),
+    Statistic("stats.msg.bytes", "* bytes of messages waiting in queues", "msg_waiting_bytes"),
+    Statistic(
+        "stats.msg.oldest_s",
+        "* age of the oldest queued message in seconds",
+        "msg_oldest_message_seconds",
+    ),
+    Statistic(
+        "stats.msg.messages_incomplete",
+        "* messages still being transferred to this node",
+        "msg_incomplete_messages",
+    ),
+    Statistic(
+        "stats.msg.bytes_sent_to_joined_nodes",
+        "* bytes of messages that this node has transferred to joining nodes",
+        "msg_sent_to_joined_nodes_bytes_total",
+    ),
+    Statistic("stats.msg.sent", "* messages sent by clients on this node", "msg_sent_total"),
+    Statistic(
+        "stats.msg.full",
+        "* messages of local clients refused because the queue was full",
+        "msg_refused_full_total",
+    ),
+    Statistic("stats.msg.read", "* messages read by clients on this node", "msg_read_total"),
+    Statistic("stats.msg.waiting_readers", "* client calls waiting for a message", "msg_waiting_readers"),
+    Statistic(
+        "stats.msg.replies_too_late",
+        "* replies that arrived after the requester had stopped waiting",
+        "msg_replies_too_late_total",
+    ),
+    Statistic(
+        "stats.durable.waits_for_nodes",
+        "* 1 while durable state is waiting for nodes that may have newer data",
+        "durable_waits_for_nodes",
+    ),
+    Statistic(
+        "stats.durable.disk_failing",
+        "* 1 while this node cannot write durable changes to its disk",
+        "durable_disk_failing",
+    ),
+    Statistic(
+        "stats.durable.changes_unsaved",
+        "* durable changes that are not committed yet, and whose clients are waiting",
+        "durable_unsaved_changes",
+    ),
+    Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),
+    Statistic("stats.kv.keys", "* keys in the key-value store", "kv_keys"),
+    Statistic("stats.kv.bytes", "* bytes in its keys and values", "kv_bytes"),
+    Statistic("stats.kv.leases", "* its leases", "kv_leases"),
+    Statistic("stats.kv.revision", "* its revision on this node", "kv_revision"),
+    Statistic("stats.kv.watches", "* the watches of this node's clients", "kv_watches"),
+    Statistic("stats.ckpt.checkpoints", "* checkpoints in the cluster", "ckpt_checkpoints"),
+    Statistic("stats.ckpt.sections", "* checkpoint sections in the cluster", "ckpt_sections"),
+    Statistic("stats.ckpt.bytes", "* bytes in checkpoints", "ckpt_bytes"),
+    Statistic(
+        "stats.ckpt.checkpoints_incomplete",
+        "* checkpoints still being transferred to this node",
+        "ckpt_incomplete_checkpoints",
+    ),
+    Statistic(
+        "stats.ckpt.operations_under_way",
+        "* checkpoint operations of local clients that are in flight",
+        "ckpt_operations_under_way",
+    ),
+    Statistic(
+        "stats.ckpt.operations_repeated",
+        "* checkpoint operations resent after a membership change",
+        "ckpt_operations_repeated_total",
+    ),
+    Statistic(
+        "stats.ckpt.requests_put_off",
+        "* requests deferred until a checkpoint transfer finished",
+        "ckpt_requests_put_off_total",
+    ),
+    Statistic(
+        "stats.ckpt.bytes_sent_to_joined_nodes",
+        "* bytes of checkpoints that this node has transferred to joining nodes",
+        "ckpt_sent_to_joined_nodes_bytes_total",
+    ),
+)

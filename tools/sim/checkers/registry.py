@@ -1,0 +1,70 @@
+"""The list of all checkers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aisexec_tools.sim.checkers import (
+    agreed_order,
+    answers,
+    boundedness,
+    causal_order,
+    configuration_agreement,
+    delivered_once,
+    fairness,
+    false_exclusion,
+    group_agreement,
+    group_delivery,
+    group_views,
+    left_behind,
+    liveness,
+    minority_first,
+    newcomers,
+    one_moment,
+    pacing,
+    quorum,
+    readers,
+    references,
+    ring_ids,
+    safe_delivery,
+    self_delivery,
+    synchronisation,
+    transitional_configuration,
+    virtual_synchrony,
+)
+from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.services.registry import SERVICES
+
+Checker = Callable[[History], None]
+"""A checker raises Violation if the history breaks its property."""
+
+ALL: tuple[Checker, ...] = (
+    ring_ids.check,
+    transitional_configuration.check,
+    configuration_agreement.check,
+    delivered_once.check,
+    agreed_order.check,
+    virtual_synchrony.check,
+    safe_delivery.check,
+    self_delivery.check,
+    causal_order.check,
+    synchronisation.check,
+    quorum.check,
+    false_exclusion.check,
+    minority_first.check,
+    one_moment.check,
+    group_views.check,
+    group_agreement.check,
+    group_delivery.check,
+    *(check for service in SERVICES.values() for check in service.checkers),
+    newcomers.check,
+    references.check,
+    left_behind.check,
+    answers.check,
+    pacing.check,
+    readers.check,
+    fairness.check,
+    liveness.check,
+    boundedness.check,
+)
+"""Checkers of basic properties run first, because a wrong configuration makes messages look wrong too."""

@@ -1,0 +1,117 @@
+"""The fence devices of simulated nodes, which can be made slow, failing or untruthful.
+
+An agent is a power switch, unless it is fence_kdump or unfences. With the option `supply`, it switches one of
+a node's two power supplies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple, Protocol
+
+from aisexec.config.types.cluster import Node as Named
+from aisexec.services.base.programs import Command
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING, read_agent
+from aisexec_tools.sim.cluster.machine import host_name
+
+HANGS: Final = float("inf")
+
+FAILED: Final = 1
+
+SUPPLIES: Final = 2
+
+FENCE_COMPONENTS: Final = ("fence=", "unfence=")
+"""The prefixes of the component names under which the ledger runs fence commands."""
+
+
+class Node(Protocol):
+    """The power controls of a simulated node."""
+
+    powered: bool
+
+    def power_off(self) -> None: ...
+    def power_on(self) -> None: ...
+
+
+class Action(NamedTuple):
+    """What a fence command asks for."""
+
+    agent: str
+    node: str
+    action: str
+    options: Mapping[str, str]
+
+    @classmethod
+    def of(cls, command: Command) -> Action:
+        """Read a command as the agent would."""
+        agent = command.argv[0].rpartition("/")[2]
+        if read_agent(command.argv[0]) is None:
+            return cls(agent, command.argv[-1], "off", {})
+        options = dict(line.partition("=")[::2] for line in command.input.splitlines())
+        return cls(agent, options.get("nodename", ""), options.get("action", ""), options)
+
+
+class FenceDevices:
+    """The fence devices of all nodes in a simulated network."""
+
+    def __init__(self, nodes: Mapping[int, Node], names: tuple[Named, ...]) -> None:
+        self._nodes = nodes
+        self._names = {name: one for one in nodes for name in (str(one), f"node{one}", host_name(one))}
+        self._names |= {node.name: node.nodeid for node in names}
+        self.delay = 0.2
+        """The seconds that a fence command takes."""
+        self.fails = self.lies = False
+        """With `fails`, commands fail. With `lies`, they report success and leave the node powered on."""
+        self.unreachable: set[str] = set()
+        """The values of the option `ip` for which commands fail."""
+        self.was_broken = False
+        """True if a plan has ever set `fails` or `lies`."""
+        self.switched: list[tuple[str, str]] = []
+        """The node name and action of each power command so far."""
+        self.dumping: set[int] = set()
+        """The nodes that are writing a crash dump, and so answer fence_kdump."""
+        self.registered: set[int] = set()
+        """The nodes that may write to the shared disk."""
+        self._supplies_off: dict[int, set[str]] = {}
+
+    def nodeid_of(self, name: str) -> int:
+        """Return the id of the named node, or 0."""
+        return self._names.get(name, 0)
+
+    def switch(self, command: Command, caller: int = 0) -> int:
+        """Perform a fence command for the node `caller`, and return its exit status."""
+        agent, name, action, options = Action.of(command)
+        nodeid = self.nodeid_of(name)
+        if nodeid not in self._nodes or self.fails or options.get("ip") in self.unreachable:
+            return FAILED
+        if agent == "fence_kdump":
+            return 0 if action == "off" and nodeid in self.dumping else FAILED
+        if agent in UNFENCING:
+            return self.reserve(caller, nodeid, action)
+        node, supply = self._nodes[nodeid], options.get("supply", "")
+        off = self._supplies_off.setdefault(nodeid, set())
+        if node.powered and len(off) == SUPPLIES:  # an operator has switched the node on
+            off.clear()
+        if action == "status":
+            return IS_OFF if supply in off or not (supply or node.powered) else IS_ON
+        self.switched.append((name, action))
+        if action in ("off", "reboot") and not self.lies:
+            off.update([supply] if supply else [])
+            if not supply or len(off) == SUPPLIES:
+                node.power_off()
+        if action in ("on", "reboot"):
+            off.discard(supply)
+            node.power_on()
+        return 0
+
+    def reserve(self, caller: int, nodeid: int, action: str) -> int:
+        """Act as fence_scsi: a node registers only itself, and only a registered node can remove another."""
+        if action == "status":
+            return IS_ON if nodeid in self.registered else IS_OFF
+        if action == "on" and caller == nodeid:
+            self.registered.add(nodeid)
+        elif action != "off" or (nodeid in self.registered and caller not in self.registered):
+            return FAILED
+        elif not self.lies:
+            self.registered.discard(nodeid)
+        return 0

@@ -1,0 +1,62 @@
+"""The host of a simulated node: its name, disk and wall clock."""
+
+from __future__ import annotations
+
+from aisexec.journal.steps import Stored
+from aisexec.services.base.machine import NoMachine, Watchdog
+from aisexec_tools.sim.cluster.disk import Disk
+
+EPOCH = 1_700_000_000
+"""The Unix time at which a run begins."""
+
+UPTIME = 1000
+"""A host's uptime in seconds when the run begins. Each host adds its nodeid."""
+
+
+def host_name(nodeid: int) -> str:
+    return f"host{nodeid}"
+
+
+class SimulatedMachine(NoMachine):
+    """A simulated host. Its wall clock drifts with its monotonic clock and can be stepped."""
+
+    has_earlier_guard = False
+    """True if the guard held something when the daemon started."""
+
+    has_new_disk = is_first_start = False
+    """True if the daemon started without a ring id file."""
+
+    def __init__(self, nodeid: int, zero: float) -> None:
+        """Create a host whose monotonic clock reads `zero` at the start of the run."""
+        super().__init__()
+        self._nodeid = nodeid
+        self._zero = zero
+        self.disk: Disk
+        self.ahead = 0.0
+        """Seconds by which the wall clock has been stepped forward."""
+        self.watchdog: Watchdog | None = None
+
+    def open_watchdog(self, path: str) -> Watchdog:
+        return self.watchdog or super().open_watchdog(path)
+
+    def journal(self) -> Stored:
+        return self.disk.read()
+
+    def load(self, name: str) -> bytes:
+        return self.disk.load(name)
+
+    def store(self, name: str, content: bytes) -> str:
+        self.disk.store(name, content)
+        return ""
+
+    def is_synced(self, name: str) -> bool:
+        return self.disk.is_stored(name)
+
+    def wall_time(self, now: float) -> int:
+        return int((EPOCH + now - self._zero + self.ahead) * 1e9)
+
+    def boot_time(self) -> int:
+        return int((EPOCH - UPTIME - self._nodeid) * 1e9)
+
+    def name(self) -> str:
+        return host_name(self._nodeid)

@@ -1,0 +1,564 @@
+"""A simulated node: the production executive, a disk and client programs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+from math import inf
+from typing import cast
+
+from aisexec import icmap
+from aisexec.config.types.options import ConfigResult, FileTask, Reconfiguration
+from aisexec.diagnostics._timing import Timing
+from aisexec.icmap import u32
+from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
+from aisexec.node.executive import ExecutiveOptions
+from aisexec.services.base.links import Links
+from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
+from aisexec.services.durable.engine import Durable
+from aisexec.totem.core import State
+from aisexec.totem.limits import RING_SEQ_SKIP
+from aisexec.totem.settings import Settings
+from aisexec.totem.types import Log, StoreRingId
+from aisexec.turn.runner import Runner
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Handler, Server
+from aisexec_tools.sim.cluster._process import Process
+from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
+from aisexec_tools.sim.cluster.clients import Clients
+from aisexec_tools.sim.cluster.config_files import ConfigFiles
+from aisexec_tools.sim.cluster.disk import Disk
+from aisexec_tools.sim.cluster.history import (
+    Ended,
+    Incarnation,
+    Notified,
+    Sizes,
+    Started,
+    Stored,
+)
+from aisexec_tools.sim.cluster.machine import SimulatedMachine
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.cluster.releases import CorosyncExecutive, corosync_services, own_files
+from aisexec_tools.sim.cluster.sizes import sizes
+from aisexec_tools.sim.cluster.token_watch import TokenWatch
+from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
+from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
+from aisexec_tools.sim.cluster.world import World
+from aisexec_tools.sim.programs.device import QuorumDevice
+from aisexec_tools.sim.programs.program import Program
+
+SOCKET_FRAMES_MAX = 2000
+"""The capacity of a node's sockets, in frames. Further frames are dropped."""
+
+NOTICED_AFTER = 0.001
+"""Seconds until the event loop notices a completed disk write, unless the token arrives first."""
+
+READING_TIME = 0.02
+"""Seconds needed to read and validate a configuration file."""
+
+SCALED = ("token", "token_retransmit", "hold", "join", "consensus", "merge", "downcheck", "max_network_delay")
+"""The timeouts that the `configure` step scales."""
+
+DEVICE_PID = 1
+"""The pid of the quorum device."""
+
+PROGRAMS_END_TIMEOUT = 10.0
+"""Seconds that a leaving node waits for its programs to stop. It is shorter than in production."""
+
+
+class NoCollector:
+    """A no-op replacement for the daemon's garbage collection scheduler."""
+
+    def token_passed(self) -> None: ...
+
+
+class Node:
+    """One simulated node, across all its incarnations."""
+
+    def __init__(
+        self,
+        world: World,
+        nodeid: int,
+        settings: Settings,
+        options: ExecutiveOptions,
+        clock: tuple[float, float],
+    ) -> None:
+        """Create a stopped node whose `clock` is (reading at simulator time 0, rate)."""
+        self.world = world
+        self.nodeid = nodeid
+        self.settings = settings
+        self.file: Settings | None = settings
+        """The settings in the node's configuration file, or None if the file is invalid."""
+        self._planned = self._usual = settings
+        self.options = replace(options, learned={nodeid: f"node{nodeid}"}) if options.unlisted else options
+        self._learned: Mapping[int, str] = {}
+        self.config_files = ConfigFiles()
+        self.is_corosync = False
+        self.uses_own_file = False
+        """True if the node takes no part in agreeing on amf.conf. It must be the same on all nodes."""
+        self._ring_seqs: list[int] = []
+        """The numbers that were written to the ring id file, oldest first."""
+        self._is_rewound = False
+        self.links: Links | None = None
+        """The link status, if the transport provides one."""
+        self.incarnation: Incarnation = (nodeid, -1)
+        self.up = False
+        self.powered = True
+        self.paused = False
+        self._paused_at = 0.0
+        self.clients = Clients(self)
+        self.executive: WatchedExecutive
+        self.process: Process
+        self.runner: Runner
+        self._clock = self._offset, self._rate = clock
+        self.machine = SimulatedMachine(nodeid, self._offset)
+        self.machine.programs = self.guard = SimulatedPrograms(self)
+        self.disk = self._new_disk()
+        self._watchdog = SimulatedWatchdog(lambda *timer: world.later(*timer), self._reset)
+        self.has_watchdog = True
+        self._boots_at = -inf
+        self.leaving = False
+        """True while the node is shutting down cleanly."""
+        self.programs_end_timeout: float | None = PROGRAMS_END_TIMEOUT
+        """With None, the node waits for as long as in production."""
+        self._starts_again = False
+        self.synchronised_since = 0.0
+        self._lingers_until = 0.0
+        self.owes_snapshot = False
+        """True while `hold` waits for the daemon, which is blocked in the middle of a turn."""
+
+    def _new_disk(self) -> Disk:
+        disk = Disk(self.world, f"{self.world.seed} {self.nodeid} {self.incarnation[1]}")
+        self.machine.disk = disk
+        return disk
+
+    # Clock.
+
+    @property
+    def now(self) -> float:
+        """The simulator's time."""
+        return self.world.now
+
+    def later(self, delay: float, action: Callable[[], None]) -> None:
+        """Schedule an action on the simulator's clock. It is skipped if this incarnation has ended by then.
+        """
+        incarnation = self.incarnation
+
+        def act() -> None:
+            if self.up and self.incarnation == incarnation:
+                action()
+
+        self.world.later(delay, act)
+
+    def local(self, at: float) -> float:
+        """Convert simulator time to the node's clock."""
+        return self._offset + at * self._rate
+
+    def common(self, at: float) -> float:
+        """Convert the node's clock to simulator time."""
+        return (at - self._offset) / self._rate
+
+    # Starting and stopping.
+
+    def start(self) -> None:
+        """Start a new incarnation. A running node is unaffected; a leaving node restarts once it has stopped.
+        """
+        if self.up:
+            self._starts_again = self.leaving
+            return
+        self.resume()
+        self.incarnation = (self.nodeid, self.incarnation[1] + 1)
+        self.up, self.paused, self.powered = True, False, True
+        self.leaving = self._starts_again = False
+        self._learned = {}
+        self.clients.on_node_start()
+        self.settings = self.file or self.settings  # an operator would fix an invalid file first
+        self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
+        self.machine.has_new_disk = self.machine.is_first_start = not self.disk.ring_seq
+        self.disk.sync_files()
+        self._load_ring_seq()
+        self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
+        self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
+        kind = CorosyncExecutive if self.is_corosync else WatchedExecutive
+        files = own_files() if self.uses_own_file else nullcontext()
+        with corosync_services() if self.is_corosync else files:
+            self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)
+        self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
+        self._make_process()
+        self.guard.on_executive_started()
+        self.process.do(self.runner.start)
+        self._start_device()
+
+    def _load_ring_seq(self) -> None:
+        """Create the ring id file, or skip the numbers that a power cut took back, like aisexec.host.state.
+        """
+        if not self.disk.ring_seq:
+            self._ring_seqs = []
+            self._store_ring_seq(self.world.begin_ring_seq())
+        elif self._is_rewound and self.options.quorum.device is None and self.disk.read().segments:
+            self._store_ring_seq(self.disk.ring_seq + RING_SEQ_SKIP)
+        self._is_rewound = False
+
+    def _make_process(self) -> None:
+        process = Process(self.world, self._clock, self._receive)
+        self.environment = environment = Virtual(process)
+        self._journal_results: list[str | None] = []
+
+        def make_server(handler: Handler) -> Server:
+            return Server(
+                process,
+                self.executive.served,
+                handler,
+                log=lambda priority, text: self._log("MAIN", priority, text),
+                clock=process.now,
+                make_poll=process.sockets.make_poll,
+            )
+
+        self.process = process
+        self.runner = Runner(
+            self.executive,
+            VirtualTransport(self.world, self.nodeid, process, self.opened, self._receive, self._token_left),
+            environment,
+            process,
+            make_server,
+            Timing(float, process.now, float),
+            NoCollector(),
+            self,
+        )
+        self.runner.server.watch()
+        notebook = Notebook(self.world, self.clients.behind)
+        self.runner.server.connections[Notebook.id] = cast("Connection", notebook)
+
+    def _receive(self) -> None:
+        self.runner.network_ready()
+
+    def _token_left(self, waited: float) -> None:
+        if not self.paused:
+            self._token_watch.left(waited)
+
+    def has_address_of(self, nodeid: int) -> bool:
+        """Return True if the transport can send to a node: it is in the nodelist, or has been learned."""
+        return not self.options.unlisted or self._learned.get(nodeid) == f"node{nodeid}"
+
+    def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
+        """Unwrap received datagrams into frames. Subclasses authenticate or reassemble them."""
+        return list(frames)
+
+    def leave(self, lingering: float = 0.0) -> None:
+        """Shut down cleanly. The node's programs take `lingering` seconds to stop."""
+        if not self.up or self.leaving:
+            return
+        self.leaving = True
+
+        def leave() -> None:
+            self._lingers_until = self.world.now + lingering
+            self.runner.leave(lambda: self._end("leave"), self.programs_end_timeout)
+
+        self.process.do(leave)
+
+    @property
+    def programs_stopping(self) -> bool:
+        """True while the node's programs are still stopping."""
+        return self.world.now < self._lingers_until
+
+    def end(self, how: str) -> None:
+        """Kill the node. `how` is "crash", or "lost" if its disk is lost too."""
+        if not self.up:
+            return
+        if how == "lost":
+            self.disk = self._new_disk()
+            self.world.history.disks_lost.add(self.nodeid)
+        self._end(how)
+
+    def _end(self, how: str) -> None:
+        self.executive.update_maintenance()  # the last delivered message may have ended maintenance
+        if how == "lost" or (how == "leave" and self._watchdog.may_disarm()):
+            self._watchdog.disarm()
+        self.up = False
+        self.process.end()
+        self.guard.on_executive_exited(how)
+        self.clients.on_node_end()
+        if self.powered and how != "lost":
+            self.world.arbiter.disconnect(self.nodeid, self.world.now)
+        self.world.record(Ended(self.world.now, self.incarnation, how))
+        if self._starts_again:
+            self.start()
+
+    def power_off(self, ring_ids_lost: int = 0) -> None:
+        """Cut the power of the whole machine. The ring id file is never synced, and may lose its last writes.
+        """
+        if self.powered and ring_ids_lost and self.disk.ring_seq and len(self._ring_seqs) > 1:
+            del self._ring_seqs[max(1, len(self._ring_seqs) - ring_ids_lost) :]
+            self.disk.ring_seq, self._is_rewound = self._ring_seqs[-1], True
+            self.world.record(Stored(self.world.now, self.incarnation, self.disk.ring_seq, is_rewound=True))
+        self.powered = self._starts_again = False
+        self._watchdog.disarm()
+        self.end("crash")
+        self.disk.lose_power()
+        self.guard.on_executive_exited("lost")
+        self.world.record(Notified(self.world.now, self.incarnation, 0, "off", ()))
+
+    def _reset(self) -> None:
+        """Reset the machine. The daemon starts again, unless the plan has stopped it."""
+        self.world.mark(self.incarnation, "fault", "reset by its watchdog")
+        was_up = self.up and not self.leaving
+        self.power_off()
+        if was_up:
+            self._boots_at = self.world.now + BOOT_TIME
+            self.world.later(BOOT_TIME, self.power_on)
+
+    @property
+    def may_be_reset(self) -> bool:
+        """True while a failed stop or a starved watchdog may remove a node, and until it has booted."""
+        if not self.up:
+            return self.world.now <= self._boots_at
+        return self._watchdog.is_starving or self.guard.has_failed_stop or self.executive.is_fencing_a_member
+
+    def power_on(self) -> None:
+        """Boot the machine and start the daemon."""
+        if not self.powered:
+            self.start()
+
+    def pause(self) -> None:
+        """Suspend the daemon. Frames accumulate in its sockets."""
+        if not self.paused:
+            self.paused, self._paused_at = True, self.world.now
+        if self.up:
+            self.process.suspend()
+
+    def resume(self) -> None:
+        if not self.paused:
+            return
+        self.paused = False
+        self.world.history.pauses.append((self._paused_at, self.world.now, self.nodeid))
+        if self.up:
+            self.process.resume()
+
+    @property
+    def turn(self) -> float:
+        """Seconds between two polls of sockets and timers; 0 means no delay."""
+        return self.process.pace if self.up else 0.0
+
+    @turn.setter
+    def turn(self, seconds: float) -> None:
+        if self.up:
+            self.process.pace = seconds
+
+    # Inputs.
+
+    def arrive(self, frame: bytes, sender: str) -> None:
+        """Queue a frame from the network, unless the node is down or its sockets are full."""
+        if self.up and len(self.process.frames) < SOCKET_FRAMES_MAX:
+            self.process.arrive(frame, sender)
+
+    def submit(self, message: bytes, *, safe: bool) -> None:
+        """Submit a message directly to Totem, bypassing the services."""
+
+        def submit() -> None:
+            if self.serving:
+                self.executive.totem.submit(GROUP_SIMULATION, [message], safe=safe)
+                self.runner.carry_out()
+
+        if self.serving:
+            self.process.do(submit)
+
+    def program_event(self, event: ProgramEvent, incarnation: Incarnation) -> None:
+        """Pass an event from the guard to the given incarnation, if it is still running."""
+
+        def read() -> None:
+            self.guard.on_read(event)
+            self.runner.program_event(event)
+
+        if self.up and incarnation == self.incarnation:
+            self.process.do(read)
+
+    # Configuration.
+
+    def configure(self, factor: float) -> None:
+        """Rewrite the configuration file with the plan's timeouts times `factor`. 0 makes the file invalid.
+        """
+        if not factor:
+            self.file = None
+            return
+        times = {name: getattr(self._planned, name) * factor for name in SCALED}
+        self.file = replace(self._planned, **times)
+
+    def scale_token(self, factor: float) -> None:
+        """Write the plan's token and consensus timeouts times `factor` to the configuration file."""
+        times = {name: getattr(self._usual, name) * factor for name in ("token", "consensus")}
+        self.file = self._planned = replace(self._usual, **times)
+        keys = {f"runtime.config.totem.{name}": u32(round(time * 1000)) for name, time in times.items()}
+        self.options = replace(self.options, keys={**self.options.keys, **keys})
+
+    def set_votes(self, votes: int) -> None:
+        """Write the node's own votes to the configuration file."""
+        keys = {**self.options.keys, "quorum.votes": u32(votes)}
+        self.options = replace(self.options, quorum=replace(self.options.quorum, votes=votes), keys=keys)
+
+    def read_options(self) -> ExecutiveOptions:
+        """Return the options in the configuration file, other than the timeouts."""
+        return self.options
+
+    def reconfigured(self) -> None:
+        """Hook that is called after a reloaded configuration has taken effect."""
+
+    def reload(self) -> None:
+        """Request a cluster-wide configuration reload on this node."""
+        if not self.serving:
+            return
+        service, incarnation = self.executive.services[Reload.id], self.incarnation
+        assert isinstance(service, Reload)
+        service.request(lambda error: self.world.mark(incarnation, "work", f"reload: {error.name}"))
+        self.carry_out()
+
+    def _on_configuration_read(self, serial: int, task: FileTask | None) -> None:
+        findings = ConfigResult(("corosync.conf:1: simulated syntax error",), None)
+        if self.file is not None and task is not None:
+            findings, self.options = self.config_files.carry_out(task, self.file, self.read_options())
+        elif self.file is not None:
+            findings = ConfigResult((), Reconfiguration(self.file, self.read_options(), self.options.keys))
+        self.executive.configuration_read(serial, findings, self.process.now())
+        self.runner.carry_out()
+
+    def _journal_written(self, incarnation: Incarnation, error: str | None) -> None:
+        if self.up and self.incarnation == incarnation:
+            self._journal_results = [error]
+            self.environment.journal_done = True
+            self.later(NOTICED_AFTER, lambda: self.process.do(self.poll_journal))
+
+    def poll_journal(self) -> None:
+        """Report a completed journal write. The event loop or the next token visit calls this."""
+        written, self._journal_results = self._journal_results, []
+        self.environment.journal_done = False
+        for error in written:
+            self.runner.journal_written(error)
+
+    # Programs.
+
+    def _start_device(self) -> None:
+        """Start the node's quorum device, if one is configured."""
+
+        def beat() -> None:
+            service = QuorumDevice.service
+            self.clients.run_on_program(DEVICE_PID, service, lambda one: cast("QuorumDevice", one).beat())
+            self.later(self.world.arbiter.BEAT, beat)
+
+        if self.options.quorum.device is not None:
+            self.clients.use(DEVICE_PID, QuorumDevice.service)
+            beat()
+
+    @property
+    def serving(self) -> bool:
+        """True if the daemon would accept client connections and multicasts."""
+        return self.up and not self.paused and self.executive.ready and not self.executive.sync.running
+
+    def heal(self) -> None:
+        """Remove the injected faults of the node and its clients."""
+        self.disk.heal()
+        self.turn = 0.0
+        self.clients.heal()
+        self.resume()
+        self.carry_out()
+
+    def hold(self, moment: str) -> None:
+        """Record snapshots of the node's services."""
+
+        def hold() -> None:
+            self.executive.hold(moment)
+            self.runner.carry_out()
+            self.owes_snapshot = False
+
+        if self.up:
+            self.owes_snapshot = True
+            self.process.do(hold)
+
+    # The runner's interface to the node.
+
+    def carry_out(self, effect: object = None) -> None:
+        """Execute an effect. Without an argument, process the effects of a change made from outside."""
+        match effect:
+            case None:
+                if self.up:
+                    self.process.do(self._advance)
+            case StoreRingId(seq):
+                self._store_ring_seq(seq)
+            case Log(subsystem, priority, text):
+                self._log(subsystem, priority, text)
+                self.clients.on_node_ready()
+            case ReadConfiguration(serial, task):
+                read = partial(self._on_configuration_read, serial, task)
+                self.later(READING_TIME, lambda: self.process.do(read))
+            case NodesLearned(addresses):
+                self._learned = addresses
+            case WriteJournal(step):
+                self.disk.perform(step, partial(self._journal_written, self.incarnation))
+            case Shutdown(reason, _, _):
+                self.world.mark(self.incarnation, "fault", f"shut down: {reason}")
+
+    def _advance(self) -> None:
+        self.runner.carry_out()
+        self.clients.advance()
+
+    def report_membership(self, text: str) -> None:
+        """Ignore the report: the simulator has no service manager to notify."""
+
+    def failed(self, error: Exception) -> None:
+        """Abort the run with the daemon's exception."""
+        raise error
+
+    def _log(self, subsystem: str, priority: int, text: str) -> None:
+        if self.world.traced and priority <= 7:
+            self.world.mark(self.incarnation, "log", f"{priority} [{subsystem}] {text}")
+
+    def _store_ring_seq(self, seq: int) -> None:
+        self.disk.ring_seq = seq
+        self._ring_seqs.append(seq)
+        self.world.record(Stored(self.world.now, self.incarnation, seq))
+
+    # State for the run's settling test and the checkers.
+
+    def is_synchronised(self, members: tuple[int, ...]) -> bool:
+        """Return True if the node is synchronised in a ring of `members`, with nothing to send or missing."""
+        if not self.serving or self.leaving or self.executive.is_config_comparison_pending:
+            return False
+        core = self.executive.totem.core
+        return (
+            core.state is State.OPERATIONAL
+            and core.memb == members
+            and not (core.q_new or core.q_trans or self.executive.totem._packer.staged)
+            and not core.regular_q.miss_count
+            and not any(map(self._has_work, self.clients.programs.values()))
+        )
+
+    def _has_work(self, program: Program) -> bool:
+        """Return True if a client has work left. A call that is blocked for lack of quorum does not count."""
+        # Allow one token timeout for ordinary responses, and for votes to be counted after a synchronisation.
+        for_long = self.world.now > max(self.synchronised_since, program.awaited_since) + self.settings.token
+        no_quorum = self.options.votequorum and not self.executive.quorate
+        waits = program.awaited is not None and for_long and no_quorum
+        if self.world.now > self.synchronised_since + self.settings.token and self._waits_for_state(program):
+            return False
+        return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
+
+    def _waits_for_state(self, program: Program) -> bool:
+        """Return True if the client waits for durable state, which may be newer on nodes that are down.
+
+        With `wait_for_all`, the ring may write it although this node has no quorum.
+        """
+        durable = self.executive.services.get(Durable.id)
+        if program.service not in ("ckpt", "msg") or not isinstance(durable, Durable):
+            return False
+        return durable.is_unavailable or (durable.is_writable and not self.executive.quorate)
+
+    def position(self) -> tuple[object, int]:
+        """Return the ring id and the highest delivered sequence number."""
+        core = self.executive.totem.core
+        return core.ring_id, core.my_high_delivered
+
+    def sizes(self) -> Sizes:
+        """Return a sample of the node's queue and table sizes."""
+        return Sizes(self.world.now, self.incarnation, sizes(self.executive))

@@ -1,0 +1,249 @@
+"""The executive of a simulated node: the production executive, instrumented to record its history."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from aisexec.config.types.options import Reconfiguration
+from aisexec.node.effects import Event
+from aisexec.node.executive import Executive, ExecutiveOptions
+from aisexec.services.base.links import Links
+from aisexec.services.configuration.definitions.engine import Definitions
+from aisexec.services.configuration.reload import Reload
+from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.ledger.engine import Ledger
+from aisexec.totem.settings import Settings
+from aisexec.totem.types import Configuration, RingId
+from aisexec_tools.sim.cluster.history import (
+    Cancelled,
+    Delivered,
+    Incarnation,
+    QuorumState,
+    Reached,
+    Reconfigured,
+    Regular,
+    Snapshot,
+    Submitted,
+    Synchronised,
+    Transitional,
+)
+from aisexec_tools.sim.cluster.machine import SimulatedMachine
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.cluster.snapshot import take_snapshot
+from aisexec_tools.sim.cluster.world import World
+from aisexec_tools.sim.services.registry import multicast_of
+
+GROUP_SIMULATION = b"sim"
+"""The Totem group of workload messages that bypass the services."""
+
+
+class Clients(Protocol):
+    """The simulated clients of a node."""
+
+    def taken(self, request: bytes) -> None:
+        """Note that the executive has accepted this request."""
+
+
+class WatchedNode(Protocol):
+    """The part of the simulated node that the instrumented executive uses."""
+
+    nodeid: int
+    incarnation: Incarnation
+    links: Links | None
+    machine: SimulatedMachine
+    guard: SimulatedPrograms
+    synchronised_since: float
+
+    @property
+    def world(self) -> World: ...
+    @property
+    def programs_stopping(self) -> bool: ...
+    @property
+    def clients(self) -> Clients: ...
+    def reconfigured(self) -> None: ...
+
+
+class NoBuffers:
+    """Rejects zero-copy buffers, which simulated clients do not use."""
+
+    def open_buffer(self, client: int, path: str, size: int) -> None:
+        raise FileNotFoundError(path)
+
+    def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes:
+        raise ValueError("no buffers here")
+
+    def release_buffer(self, client: int, cookie: int) -> None:
+        raise ValueError("no buffers here")
+
+
+class Notebook:
+    """Pseudo-client 0 of each node, whose records are ordered with the events that real clients receive."""
+
+    id = 0
+    service = ""
+
+    def __init__(self, world: World, behind: Callable[[], tuple[int, ...]]) -> None:
+        """`behind` returns the clients that have not yet read all their events."""
+        self._world = world
+        self._behind = behind
+
+    def event(self, record: Reached | Snapshot) -> None:
+        """Add a record to the history, stamped with the current time."""
+        if isinstance(record, Reached):
+            record = record._replace(behind=self._behind())
+        self._world.record(record._replace(at=self._world.now))
+
+
+class WatchedExecutive(Executive):
+    """An executive that records everything that passes between Totem and the layers above it."""
+
+    def __init__(
+        self, node: WatchedNode, settings: Settings, ring_seq: int, options: ExecutiveOptions
+    ) -> None:
+        super().__init__(settings, node.nodeid, ring_seq, options, NoBuffers(), node.machine, node.links)
+        self.node = node
+        self._installed = RingId(node.nodeid, ring_seq)
+        """The ring of the latest regular configuration. Totem may already be forming another."""
+        self.multicasts.watch = self.dispatch.watch = self._delivered
+        self.dispatch.asked = node.clients.taken
+        self.admission.watch = self._admitted
+        self._submit, self._take_back = self.totem.submit, self.totem.cancel
+        self.totem.submit = self._watched_submit  # type: ignore[method-assign]
+        self.totem.cancel = self._watched_take_back  # type: ignore[method-assign]
+        failover = self.services.get(Amf.id)
+        self._failover = failover if isinstance(failover, Amf) else None
+        self._saw_admin_command = False
+        """True once an administrative command was seen. A merge may later reset the table's `admin_time`."""
+
+    def _watched_submit(
+        self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
+    ) -> bool:
+        taken = self._submit(group, parts, safe=safe, tentative=tentative)
+        if taken:
+            node, world = self.node, self.node.world
+            message = world.intern(b"".join(parts))
+            world.record(Submitted(world.now, node.incarnation, message, safe, self.sync.running))
+        return taken
+
+    def _watched_take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
+        done = self._take_back(group, parts)
+        if done:
+            node, world = self.node, self.node.world
+            world.record(Cancelled(world.now, node.incarnation, world.intern(b"".join(parts))))
+        return done
+
+    def _admitted(self, head: bytes, requests: list[bytes]) -> None:
+        node, world = self.node, self.node.world
+        for request in requests:
+            message, safe = multicast_of(head, request)
+            number = world.intern(message)
+            world.record(Submitted(world.now, node.incarnation, number, safe, self.sync.running))
+            node.clients.taken(request)
+
+    def client_request(self, client_id: int, message: bytes, now: float) -> None:
+        self.node.clients.taken(message)
+        super().client_request(client_id, message, now)
+
+    def _delivered(self, nodeid: int, message: bytes) -> None:
+        node, world = self.node, self.node.world
+        world.record(Delivered(world.now, node.incarnation, nodeid, world.intern(message)))
+        self.update_maintenance()
+
+    def update_maintenance(self) -> None:
+        """Tell the simulated guard which nodes are in maintenance, so that it can flag a forbidden stop."""
+        if self._failover is not None and not self._failover.status.participates:
+            self.node.guard.set_maintenance(set(), known_to_all=False)
+        elif self._failover is not None and (self._saw_admin_command or self._failover.table.admin_time):
+            self._saw_admin_command = True
+            known_to_all = self._failover.table.may_assign and not self.sync.running
+            self.node.guard.set_maintenance(
+                self._failover.table.maintenance, known_to_all=known_to_all
+            )
+
+    @property
+    def is_config_comparison_pending(self) -> bool:
+        """True if a reload is in progress, or differing amf.conf files may yet force a new ring."""
+        reload = self.services.get(Reload.id)
+        reloads = isinstance(reload, Reload) and reload.is_in_progress
+        if self._failover is None:
+            return False
+        sync = self._failover.sync
+        return reloads or self._is_voting or sync.is_comparison_pending or not sync.is_consistent
+
+    @property
+    def _is_voting(self) -> bool:
+        """True while this node's vote for a new amf.conf is in flight."""
+        definitions = self.services.get(Definitions.id)
+        if not isinstance(definitions, Definitions) or self.nodeid not in definitions._votes:
+            return False
+        return definitions._sent_vote[1] and not definitions._votes[self.nodeid].is_in_favour
+
+    @property
+    def is_fencing_a_member(self) -> bool:
+        """True while this node fences a member of its ring. That goes on even if the member has recovered."""
+        ledger = self.services.get(Ledger.id)
+        return isinstance(ledger, Ledger) and any(map(ledger.fencing._is_fencing, ledger.members))
+
+    def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
+        node, world = self.node, self.node.world
+        world.record(Delivered(world.now, node.incarnation, nodeid, world.intern(message)))
+        if group != GROUP_SIMULATION:
+            super().deliver(group, nodeid, message)
+
+    def configuration(self, change: Configuration) -> None:
+        world, incarnation = self.node.world, self.node.incarnation
+        # record these as sent in the old ring, as the base class is about to send them
+        self._behind_barrier.submit()
+        if change.transitional:
+            world.record(Transitional(world.now, incarnation, change.ring_id, change.members))
+        else:
+            world.record(
+                Regular(world.now, incarnation, change.ring_id, change.members, change.left, change.joined)
+            )
+            self.hold("leaving")
+            self._installed = change.ring_id
+            self._reached(synchronised=False)
+        super().configuration(change)
+
+    def reconfigure(self, new: Reconfiguration) -> None:
+        super().reconfigure(new)
+        world = self.node.world
+        world.record(Reconfigured(world.now, self.node.incarnation, new.settings.token))
+        self.node.reconfigured()
+
+    def on_synchronised(self) -> None:
+        self.node.world.record(Synchronised(self.node.world.now, self.node.incarnation, self._installed))
+        self.node.synchronised_since = self.node.world.now
+        super().on_synchronised()
+        quorum = self.services.get(Quorum.id)
+        if isinstance(quorum, Quorum):
+            world, incarnation = self.node.world, self.node.incarnation
+            waits = self.options.quorum.wait_for_all
+            world.record(
+                QuorumState(world.now, incarnation, self._installed, quorum.members, quorum.quorate, waits)
+            )
+        self._reached(synchronised=True)
+        self.hold("in step")
+
+    def hold(self, moment: str) -> None:
+        """Record a snapshot of each service that this run's clients use."""
+        for service in self.node.world.services:
+            held = take_snapshot(self, service)
+            if held is not None:
+                record = Snapshot(0.0, self.node.incarnation, service, moment, self._installed, held)
+                self.emit(Event(Notebook.id, (record,)))  # type: ignore[arg-type]
+
+    def prepare_leave(self, now: float) -> bool:
+        """Prepare to leave, and also wait if the plan makes this node's services slow to stop."""
+        return super().prepare_leave(now) or self.node.programs_stopping
+
+    @property
+    def is_stopping_processes(self) -> bool:
+        return self.node.programs_stopping or super().is_stopping_processes
+
+    def _reached(self, *, synchronised: bool) -> None:
+        # Emitted as an event, so that it is ordered with the clients' events.
+        reached = Reached(0.0, self.node.incarnation, self._installed, synchronised)
+        self.emit_event(Event(Notebook.id, (reached,)))  # type: ignore[arg-type]

@@ -1,0 +1,39 @@
+"""The interface between a simulated node and the simulation around it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+from aisexec_tools.sim.cluster._process import Process
+from aisexec_tools.sim.cluster.arbiter import Arbiter
+from aisexec_tools.sim.cluster.fence_devices import FenceDevices
+from aisexec_tools.sim.cluster.history import History, Incarnation, Record
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.programs.program import Program
+
+
+class World(Protocol):
+    """The part of Network that nodes use."""
+
+    now: float
+    seed: int
+    history: History
+    fence_devices: FenceDevices
+    traced: bool
+    services: tuple[str, ...]
+    """The services of which snapshots are recorded."""
+    arbiter: Arbiter
+
+    def record(self, record: Record) -> None: ...
+    def mark(self, incarnation: Incarnation | None, kind: str, text: str) -> None: ...
+    def intern(self, message: bytes) -> int: ...
+    def new_message(self, size: int) -> bytes: ...
+    def begin_ring_seq(self) -> int: ...
+    def wall_time(self, nodeid: int) -> int: ...
+    def programs(self, nodeid: int) -> SimulatedPrograms: ...
+    def connect(self, nodeid: int, pid: int, service: str, begin: Callable[[Program], None]) -> None: ...
+    def unicast(self, source: int, target: int, frame: bytes) -> None: ...
+    def broadcast(self, source: int, frame: bytes) -> None: ...
+    def later(self, delay: float, action: Callable[[], None]) -> None: ...
+    def park(self, process: Process) -> None: ...

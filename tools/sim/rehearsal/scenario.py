@@ -1,0 +1,183 @@
+"""One rehearsal run: start the cluster, inject a scenario's failures and measure the effects."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from aisexec.config.types.cluster import Kind
+from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
+from aisexec_tools.sim.cluster.run import Result
+from aisexec_tools.sim.plans.plan import Plan
+from aisexec_tools.sim.rehearsal.failures import KINDS, Failure, step_of
+from aisexec_tools.sim.rehearsal.files import Files
+from aisexec_tools.sim.rehearsal.fixture import Cause, RehearsedCluster
+from aisexec_tools.sim.rehearsal.guard import Behaviour
+from aisexec_tools.sim.rehearsal.model import ClusterModel, model_of
+
+EVENTS_MAX: Final = 3_000_000
+RECOVERY_TIMEOUT: Final = 60.0
+"""A service counts as permanently down after this many seconds plus LEASES lease times."""
+LEASES: Final = 4
+CALM: Final = 3.0
+"""A run ends once all services have been available for one lease time plus this many seconds."""
+SPREAD: Final = 1.0
+"""The first failure is delayed by up to this many seconds, to vary its phase relative to the timers."""
+
+
+class Durations(NamedTuple):
+    """The start and stop times of a service's programs, in seconds."""
+
+    service: str
+    start: float = 1.0
+    stop: float = 1.0
+
+
+class Setting(NamedTuple):
+    """The parameters that all runs of a rehearsal share."""
+
+    files: Files
+    durations: tuple[Durations, ...] = ()
+    watchdog: float = 60.0
+
+
+class Scenario(NamedTuple):
+    """The failures of one run, in order."""
+
+    failures: tuple[Failure, ...] = ()
+    seed: int = 1
+    gap: float = 0.0
+    """Seconds between two failures. 0 waits until the services have recovered or are permanently down."""
+
+
+class Effect(NamedTuple):
+    """The effect of a scenario on one service."""
+
+    service: str
+    downtime: float = 0.0
+    """The downtime in seconds."""
+    dead: bool = False
+    """True if the service did not recover."""
+    twice: float = 0.0
+    """Seconds for which the service ran on more nodes than allowed."""
+    before: tuple[int, ...] = ()
+    after: tuple[int, ...] = ()
+    """The nodes on which the service ran at the end; `before` holds those at the start."""
+    cause: Cause | None = None
+    """The cause of a permanent outage."""
+    reasons: tuple[str, ...] = ()
+    """The daemon's own explanation of the outage."""
+
+
+class Outcome(NamedTuple):
+    """The result of running a scenario."""
+
+    scenario: Scenario
+    effects: tuple[Effect, ...]
+    resets: tuple[int, ...] = ()
+    """The nodes that their watchdogs reset."""
+    seconds: float = 0.0
+    """The duration of the run in virtual seconds."""
+
+    def effect(self, service: str) -> Effect:
+        return next(one for one in self.effects if one.service == service)
+
+
+class Run:
+    """One scenario and the simulated cluster on which it runs."""
+
+    def __init__(self, setting: Setting, scenario: Scenario, *, traced: bool = False) -> None:
+        model = model_of(setting.files)
+        assert model is not None, "files with errors are not rehearsed"
+        self.model: ClusterModel = model
+        self.scenario = scenario
+        behaviour = {one.service: Behaviour(one.start, one.stop) for one in setting.durations}
+        self.stage = RehearsedCluster(
+            model, scenario.seed, watchdog=setting.watchdog, behaviour=behaviour, traced=traced
+        )
+        self._random = random.Random(scenario.seed)
+        self._began = 0.0
+        self._failed_at: list[float] = []
+
+    @property
+    def _recovery_timeout(self) -> float:
+        units = self.model.services.units
+        agents = ([one for one in unit.components if one.kind is Kind.AGENT] for unit in units)
+        stops = (sum(one.times.terminate or STOP_TIMEOUT for one in listed) for listed in agents)
+        return RECOVERY_TIMEOUT + LEASES * self.model.lease + max(stops, default=0.0)
+
+    def outcome(self) -> Outcome:
+        """Run the scenario and return its outcome."""
+        stage = self.stage
+        for place, node in enumerate(stage.nodes.values()):
+            stage.at(0.1 * place, node.start)
+        stage.watch()
+        self._wait(0.0, self._recovery_timeout)
+        before = {label: line.where(stage.now) for label, line in stage.timelines.items()}
+        self._pass(self._random.uniform(0.0, SPREAD))
+        self._began = stage.now
+        for failure in self.scenario.failures:
+            if self._failed_at and self.scenario.gap:
+                self._pass(self.scenario.gap)
+            self._failed_at.append(stage.now)
+            stage.mark(None, "fault", failure.text(self.model.names))
+            KINDS[failure.kind].do(stage, failure)
+            stage.changed()
+            last = failure is self.scenario.failures[-1]
+            if last or not (self.scenario.gap or KINDS[failure.kind].is_latent):
+                self._pass(KINDS[failure.kind].seconds(failure))
+                self._wait(self.model.lease + CALM, self._recovery_timeout)
+        return Outcome(
+            self.scenario,
+            tuple(self._effect(label, tuple(sorted(nodes))) for label, nodes in before.items()),
+            tuple(sorted(stage.resets)),
+            stage.now,
+        )
+
+    def _pass(self, seconds: float) -> None:
+        self.stage.run(self.stage.now + seconds, EVENTS_MAX)
+
+    def _wait(self, calm: float, timeout: float) -> None:
+        """Run until all services have been available for `calm` seconds, or until the timeout."""
+        stage, since = self.stage, self.stage.now
+        while stage.now < since + timeout:
+            if not stage.run(since + timeout, EVENTS_MAX, lambda: stage.all_reached):
+                return
+            if not calm or not stage.run(stage.now + calm, EVENTS_MAX, lambda: not stage.all_reached):
+                return
+
+    def _effect(self, label: str, before: tuple[int, ...]) -> Effect:
+        stage, line = self.stage, self.stage.timelines[label]
+        dead = not line.is_available
+        return Effect(
+            label,
+            sum(span.seconds for span in line.downtime(self._began, stage.now)),
+            dead,
+            sum(span.seconds for span in line.twice(self._began, stage.now)),
+            before,
+            tuple(sorted(line.where(stage.now))),
+            stage.cause(label) if dead else None,
+            tuple(stage.reasons(label)) if dead else (),
+        )
+
+    def result(self) -> Result:
+        """Return the run in the form that the trace and picture need."""
+        stage = self.stage
+        steps = (step_of(at, one) for at, one in zip(self._failed_at, self.scenario.failures, strict=False))
+        plan = Plan(
+            self.scenario.seed, tuple(stage.nodes), heal=stage.now, steps=tuple(one for one in steps if one)
+        )
+        stage.history.ended_at = stage.history.healed_at = stage.now
+        return Result(plan, stage.history, events=stage.events, virtual=stage.now)
+
+
+def perform(setting: Setting, scenario: Scenario) -> Outcome:
+    """Run a scenario. Worker processes call this."""
+    return Run(setting, scenario).outcome()
+
+
+def names(setting: Setting) -> Mapping[int, str]:
+    """Return the node names by nodeid."""
+    model = model_of(setting.files)
+    return model.names if model is not None else {}

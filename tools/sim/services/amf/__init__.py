@@ -1,0 +1,58 @@
+"""The AMF workload of the simulator, with its checkers and planted faults."""
+
+from aisexec_tools.sim.services.amf import (
+    agreement,
+    alerted,
+    commands,
+    current,
+    fenced,
+    fittest,
+    in_order,
+    kept,
+    maintained,
+    one_action,
+    one_active,
+    placed,
+    promoted,
+    repaired,
+    roles,
+    truthful,
+    unfenced,
+)
+from aisexec_tools.sim.services.amf.cluster import configure
+from aisexec_tools.sim.services.amf.mutations import MUTATIONS
+from aisexec_tools.sim.services.amf.program import AmfProgram
+from aisexec_tools.sim.services.amf.scenarios import draw_scenarios
+from aisexec_tools.sim.services.amf.snapshot import hold
+from aisexec_tools.sim.services.amf.work import draw_work
+from aisexec_tools.sim.services.simulated import SimulatedService
+
+AMF = SimulatedService(
+    AmfProgram,
+    "inject faults into AMF services",
+    draw_work,
+    hold,
+    checkers=(
+        one_active.check,
+        in_order.check,
+        roles.check,
+        agreement.check,
+        fenced.check,
+        unfenced.check,
+        kept.check,
+        maintained.check,
+        commands.check,
+        repaired.check,
+        promoted.check,
+        one_action.check,
+        current.check,
+        fittest.check,
+        placed.check,
+        alerted.check,
+        truthful.check,
+    ),
+    mutations=MUTATIONS,
+    configure=configure,
+    keys=fenced.keys,
+    draw_scenarios=draw_scenarios,
+)

@@ -1,0 +1,248 @@
+"""Planted faults in AMF that the checkers must detect. See aisexec_tools.sim.plans.mutations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from aisexec.config.types.cluster import Component, Group, Unit
+from aisexec.services.failover.alerts.engine import Alerts
+from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
+from aisexec.services.failover.amf.cluster.sync import TableSync
+from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.drivers import csi_assignments
+from aisexec.services.failover.amf.drivers.csi import Csi
+from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.drivers.mount import MountDriver
+from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
+from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health import service as health
+from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.unit import UnitRunner
+from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
+from aisexec.services.failover.amf.table import fitness, preferences, reload, scheduler
+from aisexec.services.failover.amf.table.replica_record import ReplicaRecord
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.fencing.fence_topology import Topology
+from aisexec.services.fencing.fencer import FenceConfig
+from aisexec.services.fencing.unfencing import Unfencing
+from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.messages import Claim
+from aisexec_ipc.layouts.amf import HaState
+from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease
+from aisexec_tools.sim.plans.mutation import Mutations, Patches
+
+MUTATIONS = Mutations("amf")
+mutation = MUTATIONS.add
+
+
+@mutation("amf-no-lease", "a lost node's services fail over without waiting for its lease", "one active")
+def _amf_no_lease() -> Patches:
+    return no_lease()
+
+
+@mutation("amf-quorum-ignored", "every partition starts services", "one active")
+def _amf_quorum_ignored() -> Patches:
+    return [(Takeover, "claim", lambda self: Claim.EVERYTHING)]
+
+
+@mutation("amf-forgets-groups", "a group is not rescheduled after a unit fails", "failover repairs")
+def _amf_forgets_groups() -> Patches:
+    return [(Table, "mark_group", lambda self, group: None)]
+
+
+@mutation("amf-failure-unheard", "odd nodes ignore the failure of a remote unit", "failover agreement")
+def _amf_failure_unheard() -> Patches:
+    deliver = Amf._apply
+
+    def ignoring(self: Amf, sender: int, message: AmfMessage, time: int) -> None:
+        here = self.context.nodeid
+        if not isinstance(message, UnitFailed) or not here % 2 or sender == here:
+            deliver(self, sender, message, time)
+
+    return [(Amf, "_apply", ignoring)]
+
+
+@mutation("amf-stopped-when-told", "a component counts as stopped once it is told to stop", "failover roles")
+def _amf_stopped_when_told() -> Patches:
+    def working(self: CsiAssignments) -> Iterator[Csi]:
+        return (csi for csi, role in self._roles.values() if role in csi_assignments.WORKING_ROLES)
+
+    return [(CsiAssignments, "_working", working)]
+
+
+@mutation("amf-standby-forgotten", "a unit reports only once that it is running", "failover repairs")
+def _amf_standby_forgotten() -> Patches:
+    return [(UnitReporter, "on_presence_delivered", lambda self, presence: None)]
+
+
+@mutation("amf-waits-for-the-dead", "a unit keeps waiting for a dead component's answer", "failover repairs")
+def _amf_waits_for_the_dead() -> Patches:
+    return [(UnitRunner, "_stop_awaiting_answer", lambda self, component: None)]
+
+
+@mutation("amf-told-again", "a component that died in a handover is told to quiesce again", "failover roles")
+def _amf_told_again() -> Patches:
+    confirm = UnitReporter.confirm_assignments
+
+    def late(self: UnitReporter, *, only_stops: bool) -> None:
+        if not only_stops:
+            confirm(self, only_stops=False)
+
+    return [(csi_assignments, "FIRST_ROLES", tuple(HaState)), (UnitReporter, "confirm_assignments", late)]
+
+
+@mutation("amf-fence-not-awaited", "an expired lease replaces required fencing", "failover fences")
+def _amf_fence_not_awaited() -> Patches:
+    return [(FenceConfig, "is_required", False)]
+
+
+@mutation("amf-one-supply", "a fence level succeeds with its first device", "one active")
+def _amf_one_supply() -> Patches:
+    levels = Topology.levels
+    return [(Topology, "levels", lambda self, target: [level[:1] for level in levels(self, target)])]
+
+
+@mutation("amf-not-unfenced", "services start on a node that has not unfenced itself", "failover unfences")
+def _amf_not_unfenced() -> Patches:
+    return [(Unfencing, "configure", lambda self, here: None)]
+
+
+@mutation("amf-lets-go", "with two_node, a node stops its services when its peer is lost", "failover keeps")
+def _amf_lets_go() -> Patches:
+    return keeps_nothing()
+
+
+@mutation("amf-new-name-at-once", "a renamed service starts before the old one has stopped", "one active")
+def _amf_new_name_at_once() -> Patches:
+    return [
+        (reload, "_hold_back_new_instances", lambda old, new, instances: None),
+        (LocalUnits, "is_stopping_removed", False),
+    ]
+
+
+@mutation("amf-same-file-same-table", "equal files are taken to mean equal tables", "failover agreement")
+def _amf_same_file_same_table() -> Patches:
+    return [(TableSync, "on_reload", lambda self: None)]
+
+
+@mutation("amf-no-rest", "a failed component is restarted during maintenance", "maintenance")
+def _amf_no_rest() -> Patches:
+    def mode(self: LocalUnit) -> Mode:
+        return Mode.STOP if self.failure else self.env.host.mode
+
+    return [(LocalUnit, "mode", property(mode))]
+
+
+@mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")
+def _amf_failed_step_alone() -> Patches:
+    return [(UnitSteps, "stop_from", UnitSteps.stop)]
+
+
+@mutation("amf-mount-forgotten", "a failed unmount counts as a success", "one active")
+def _amf_mount_forgotten() -> Patches:
+    stop = MountDriver.stop
+
+    def ignore_failure(self: MountDriver, component: Component) -> Steps:
+        yield from stop(self, component)
+        return ""
+
+    return [(MountDriver, "stop", ignore_failure)]
+
+
+@mutation("amf-after-ignored", "a service does not wait for its dependencies", "steps")
+def _amf_after_ignored() -> Patches:
+    return [(Table, "missing_dependencies", lambda self, group: []), (LocalUnit, "lacks_dependency", False)]
+
+
+@mutation("amf-fitness-ignored", "a service stays on a node that has lost its link", "failover fitness")
+def _amf_fitness_ignored() -> Patches:
+    return [(fitness, "avoided_units", lambda table, group, choice: set())]
+
+
+@mutation("amf-actions-at-once", "an agent's action does not wait for the previous one", "agent actions")
+def _amf_actions_at_once() -> Patches:
+    return [(SerialActions, "_submit", lambda self, queue, request: request.send())]
+
+
+@mutation("amf-any-replica", "the first replica is promoted whatever its score", "failover replicas")
+def _amf_any_replica() -> Patches:
+    scores = Table.scores
+
+    def equal(self: Table, group: Group) -> Mapping[int, int] | None:
+        found = scores(self, group)
+        return found and dict.fromkeys(found, 0)
+
+    return [(Table, "scores", equal)]
+
+
+@mutation("amf-apart-not-awaited", "a service starts while its opposite is stopping", "failover placement")
+def _amf_apart_not_awaited() -> Patches:
+    return [
+        (scheduler, "_may_meet_excluded", lambda table, unit: False),
+        (LocalUnit, "waits_for_excluded", False),
+    ]
+
+
+@mutation("amf-failures-forgotten", "a leader returns to where its follower failed", "failover placement")
+def _amf_failures_forgotten() -> Patches:
+    def own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
+        return next(table.own_obstacles(unit), "")
+
+    return [(preferences, "_own_problem", own_problem)]
+
+
+@mutation("amf-stale-replica", "a replica is promoted whatever it has missed", "failover data")
+def _amf_stale_replica() -> Patches:
+    return [(Table, "guards_replicas", lambda self, group: False)]
+
+
+@mutation("amf-current-held-stale", "a replica that follows is recorded as stale", "failover repairs")
+def _amf_current_held_stale() -> Patches:
+    advanced = ReplicaRecord.advanced
+    return [(ReplicaRecord, "advanced", lambda self, primary, followers: advanced(self, primary, {primary}))]
+
+
+@mutation("amf-never-certain", "a ring with an absent node never trusts its record", "failover repairs")
+def _amf_never_certain() -> Patches:
+    return [(Table, "is_record_certain", lambda self, group: self.nodes_of(group) <= self.present)]
+
+
+@mutation("amf-stop-not-awaited", "a takeover does not wait for a lost node's agents", "failover replicas")
+def _amf_stop_not_awaited() -> Patches:
+    return [(Ledger, "stop_time", lambda self, nodeid: 0.0)]
+
+
+@mutation("amf-watchdog-always-fed", "a node feeds its watchdog without a lease", "failover replicas")
+def _amf_watchdog_always_fed() -> Patches:
+    return [(SelfFencing, "_objection", lambda self: "")]
+
+
+@mutation("amf-running-is-healthy", "every service that has been started counts as healthy", "true status")
+def _amf_running_is_healthy() -> Patches:
+    return [(health._Service, rule, lambda *_: None) for rule in ("_broken", "_unprotected")]
+
+
+@mutation("amf-minority-knows", "a node without quorum judges services by its own table", "true status")
+def _amf_minority_knows() -> Patches:
+    return [(health._Service, rule, lambda self: None) for rule in ("_out_of_sight", "_on_lost_node")]
+
+
+@mutation("alert-every-node", "every member reports what it notices", "alerts once")
+def _alert_every_node() -> Patches:
+    return [(Alerts, "_is_sender", True), (Alerts, "_publish", lambda self, entry: self.history.apply(entry))]
+
+
+@mutation("alert-finish-forgotten", "a finished alert stays pending, and is taken over", "alerts once")
+def _alert_finish_forgotten() -> Patches:
+    return [(AlertHistory, "_finish", lambda self, event_id, destination, is_delivered: None)]
+
+
+@mutation("alert-not-taken-over", "an alert is lost with its sender", "alerts once")
+def _alert_not_taken_over() -> Patches:
+    return [(Alerts, "_take_over", lambda self: None)]

@@ -1,0 +1,39 @@
+"""The checkpoint service in simulated clusters."""
+
+from aisexec_tools.sim.services.ckpt import (
+    agreement,
+    durability,
+    failover,
+    merging,
+    once,
+    power,
+    quorum,
+    retention,
+)
+from aisexec_tools.sim.services.ckpt.mutations import MUTATIONS
+from aisexec_tools.sim.services.ckpt.program import CkptProgram
+from aisexec_tools.sim.services.ckpt.snapshot import REFERENCES, hold, left_behind
+from aisexec_tools.sim.services.ckpt.work import draw_work
+from aisexec_tools.sim.services.simulated import SimulatedService
+
+CKPT = SimulatedService(
+    CkptProgram,
+    "use checkpoints",
+    draw_work,
+    hold,
+    left_behind,
+    REFERENCES,
+    power.is_unavailable_at_end,
+    checkers=(
+        agreement.check,
+        durability.check,
+        failover.check,
+        merging.check,
+        power.check,
+        once.check,
+        quorum.check,
+        retention.check,
+    ),
+    mutations=MUTATIONS,
+    keys=failover.guarantee,
+)

@@ -1,0 +1,112 @@
+"""Planted faults in checkpoints and durable state: see aisexec_tools.sim.plans.mutations."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from aisexec.services.data.ckpt import engine as ckpt
+from aisexec.services.data.ckpt import expiry, merge, persistence
+from aisexec.services.data.ckpt.ops import DONE, OPERATIONS
+from aisexec.services.data.ckpt.requests import Requests
+from aisexec.services.data.ckpt.state import includes
+from aisexec.services.durable import agreement, view_change
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_tools.sim.plans.mutation import Mutations, Patches
+
+MUTATIONS = Mutations("ckpt")
+mutation = MUTATIONS.add
+
+
+@mutation("ckpt-write-lost", "overwrites are acknowledged but not applied", "checkpoint durability")
+def _ckpt_write_lost() -> Patches:
+    return [(ckpt, "OPERATIONS", {**OPERATIONS, CkptRequest.OVERWRITE: lambda *operation: DONE})]
+
+
+@mutation("ckpt-never-safe", "changes are acknowledged before all nodes have them",
+          "checkpoint failover")  # fmt: skip
+def _ckpt_never_safe() -> Patches:
+    return [(ckpt, "read_guarantee", lambda map: False)]
+
+
+@mutation("ckpt-twice", "sections without an id are created twice", "checkpoint changes once")
+def _ckpt_twice() -> Patches:
+    exact = OPERATIONS[CkptRequest.SECTION_CREATE]
+
+    def again(*operation: Any) -> Any:
+        exact(*operation)
+        return exact(*operation)
+
+    return [(ckpt, "OPERATIONS", {**OPERATIONS, CkptRequest.SECTION_CREATE: again})]
+
+
+@mutation("ckpt-kept-section", "nodes with odd ids do not delete sections", "checkpoint agreement")
+def _ckpt_kept_section() -> Patches:
+    content = ckpt.Ckpt._section_handler
+
+    def version_only(checkpoint: Any, message: bytes, nodeid: int, serial: int, time: int) -> Any:
+        checkpoint.changed(nodeid, serial, time)
+        return DONE
+
+    def keep(self: ckpt.Ckpt, function: int, operation: Any) -> Any:
+        odd = function == CkptRequest.SECTION_DELETE and self.context.nodeid % 2
+        return content(self, function, version_only if odd else operation)
+
+    return [(ckpt.Ckpt, "_section_handler", keep)]
+
+
+@mutation("ckpt-never-closed", "the checkpoints of dead clients are never closed", "references",
+          "left behind")  # fmt: skip
+def _ckpt_never_closed() -> Patches:
+    return [(Requests, "disconnected", lambda self, client: self.users.pop(client.id))]
+
+
+@mutation("ckpt-no-clock", "the expiry timer does nothing", "left behind")
+def _ckpt_no_clock() -> Patches:
+    return [(expiry.Expiry, "_on_alarm", lambda self: None)]
+
+
+@mutation("ckpt-in-a-hurry", "checkpoints are deleted at the last close, ignoring their retention",
+          "checkpoint retention")  # fmt: skip
+def _ckpt_in_a_hurry() -> Patches:
+    return [(expiry, "_idle_until", lambda checkpoint: checkpoint.idle_since)]
+
+
+@mutation("ckpt-oldest-wins", "a merge keeps the older version of a checkpoint",
+          "checkpoint merging", "checkpoint agreement")  # fmt: skip
+def _ckpt_oldest_wins() -> Patches:
+    def is_newer(candidate: Any, other: Any) -> bool:
+        return candidate is not other and includes(candidate.head.version, other.head.version)
+
+    return [(merge, "_is_older", is_newer)]
+
+
+@mutation("ckpt-names-first", "in a merge, a deleted checkpoint takes the name from its successor",
+          "checkpoint merging", profile="merges")  # fmt: skip
+def _ckpt_names_first() -> Patches:
+    return [(merge, "_nameless", lambda *known: set())]
+
+
+@mutation("ckpt-quorum-ignored", "a merge ignores which partition had quorum",
+          "checkpoint quorum", profile="merges")  # fmt: skip
+def _ckpt_quorum_ignored() -> Patches:
+    return [(merge, "with_newest", lambda versions, change_of: list(versions))]
+
+
+@mutation("ckpt-answers-at-the-break", "changes are acknowledged in a transitional configuration",
+          "checkpoint quorum", profile="merges")  # fmt: skip
+def _ckpt_answers_at_the_break() -> Patches:
+    return [(ckpt.Ckpt, "on_configuration", lambda self, change: self._quorum.end())]
+
+
+@mutation("durable-answers-early", "durable changes are acknowledged before they are on any disk",
+          "durable checkpoints", profile="power")  # fmt: skip
+def _durable_answers_early() -> Patches:
+    return [(persistence.Persistence, "wait", lambda self, one, error=CsError.OK: self._answer(one, error))]
+
+
+@mutation("durable-anybody-goes-on", "durable state resumes without waiting for absent nodes",
+          "durable checkpoints", profile="power")  # fmt: skip
+def _durable_anybody_goes_on() -> Patches:
+    decide = view_change.decide
+    return [(agreement, "decide", lambda *arguments: decide(*arguments)._replace(may_resume=True))]

@@ -1,0 +1,213 @@
+"""A simulated client of the checkpoint service. It has at most one checkpoint open at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt
+from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest, Vector
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
+from aisexec_tools.sim.cluster.history import Incarnation
+from aisexec_tools.sim.programs.caller import Caller
+from aisexec_tools.sim.programs.program import Pending, Recorder, pack
+
+SECTION_SIZE = 65_536
+"""Maximum size of a section in bytes."""
+
+SECTIONS = 32
+"""Maximum number of sections of a checkpoint."""
+
+GENERATED = "-"
+"""In a plan, the section id that asks the service to generate one."""
+
+FOREVER = "end"
+"""In a plan, the time that means "never"."""
+
+
+class CkptProgram(Caller):
+    """A checkpoint client that is driven by the `ckpt.*` steps of a plan.
+
+    A call's `about` holds the handle number and the checkpoint's name, followed by:
+
+    * open, retain: the retention duration
+    * create: section id, message, expiration time
+    * write: section id, offset, message
+    * overwrite: section id, message
+    * read, delete: section id
+    * expire: section id, expiration time
+
+    For unlink it holds only the name. Durations and times are in nanoseconds.
+    """
+
+    service: ClassVar[str] = ckpt.SERVICE_NAME
+    verbs: ClassVar[Mapping[str, str]] = {
+        "open": "NODE PID NAME TIME: open a checkpoint with a retention of TIME seconds, or `end` (forever)",
+        "close": "NODE PID",
+        "unlink": "NODE PID NAME",
+        "retain": "NODE PID TIME: set the retention duration",
+        "create": "NODE PID SECTION SIZE TIME: lasts TIME seconds, or `end`; SECTION `-` generates an id",
+        "delete": "NODE PID SECTION",
+        "expire": "NODE PID SECTION TIME: set the expiration time",
+        "write": "NODE PID SECTION OFFSET COUNT SIZE: write SIZE bytes at OFFSET, COUNT times",
+        "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
+        "read": "NODE PID SECTION",
+    }
+
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
+        self._number = 0
+        self._name = ""
+        """The name of the checkpoint that will be open once all queued calls have completed."""
+        self._refused = 0
+        """The handle number of the last open that failed."""
+
+    # Plan verbs.
+
+    def want_open(self, name: str, retention: str) -> None:
+        """Open a checkpoint for reading and writing, and create it if necessary."""
+        if self._name:
+            return
+        self._number += 1
+        self._name = name
+        duration = _nanoseconds(retention)
+        attributes = ckpt.CkptAttributes(
+            SECTIONS * SECTION_SIZE, duration, SECTION_SIZE, 64, CkptCreationFlag.WR_ALL_REPLICAS, SECTIONS
+        )
+        flags = CkptOpenFlag.CREATE | CkptOpenFlag.READ | CkptOpenFlag.WRITE
+        layout = ckpt.CKPT_OPEN_REQUEST
+        request = pack(
+            layout,
+            CkptRequest.CHECKPOINT_OPEN,
+            layout.size,
+            0,
+            attributes,
+            self._number,
+            flags,
+            pack_name(name.encode()),
+        )
+        self._with("open", request, duration)
+
+    def want_close(self) -> None:
+        """Close the checkpoint but keep the connection."""
+        if self._name:
+            layout = ckpt.CKPT_CHECKPOINT_REQUEST
+            self._with("close", pack(layout, CkptRequest.CHECKPOINT_CLOSE, layout.size, self._number))
+            self._name = ""
+
+    def want_unlink(self, name: str) -> None:
+        """Unlink a checkpoint, whether or not this client has it open."""
+        layout = ckpt.CKPT_UNLINK_REQUEST
+        request = pack(layout, CkptRequest.CHECKPOINT_UNLINK, layout.size, pack_name(name.encode()))
+        self.call("unlink", request, name)
+
+    def want_retain(self, time: str) -> None:
+        """Set the retention duration of the open checkpoint."""
+        layout, duration = ckpt.CKPT_RETENTION_REQUEST, _nanoseconds(time)
+        request = pack(layout, CkptRequest.RETENTION_DURATION_SET, layout.size, duration, self._number)
+        self._with("retain", request, duration)
+
+    def want_create(self, section: str, size: str, time: str) -> None:
+        """Create a section that expires `time` seconds from now."""
+        key = b"" if section == GENERATED else section.encode()
+        data, expiration = self.recorder.new_message(int(size)), self._expiration(time)
+        request = self._creation(key, data, expiration)
+        self._with("create", request, key, self.recorder.intern(data), expiration)
+
+    def note(self, key: bytes, data: bytes) -> None:
+        """Create a section that the checkpoint checkers ignore."""
+        self._with("note", self._creation(key, data, TIME_END), key)
+
+    def _creation(self, key: bytes, data: bytes, expiration: int) -> bytes:
+        layout = ckpt.CKPT_SECTION_CREATE_REQUEST
+        total = layout.size + len(key) + len(data)
+        head = pack(
+            layout,
+            CkptRequest.SECTION_CREATE,
+            total,
+            expiration,
+            len(data),
+            self._number,
+            len(key),
+            len(data),
+        )
+        return head + key + data
+
+    def want_delete(self, section: str) -> None:
+        """Delete a section."""
+        self._section("delete", CkptRequest.SECTION_DELETE, section, 0)
+
+    def want_expire(self, section: str, time: str) -> None:
+        """Make a section expire `time` seconds from now."""
+        expiration = self._expiration(time)
+        self._section("expire", CkptRequest.EXPIRATION_TIME_SET, section, expiration, expiration)
+
+    def _section(self, what: str, request: CkptRequest, section: str, expiration: int, *about: int) -> None:
+        layout, key = ckpt.CKPT_SECTION_REQUEST, section.encode()
+        size = layout.size + len(key)
+        head = pack(layout, request, size, expiration, self._number, len(key))
+        self._with(what, head + key, key, *about)
+
+    def want_write(self, section: str, offset: str, count: str, size: str) -> None:
+        """Write `count` times at the same offset of a section."""
+        key, at = section.encode(), int(offset)
+        for _ in range(int(count)):
+            data = self.recorder.new_message(int(size))
+            vector = Vector(key, at, len(data), len(data), data)
+            request = b"".join(ckpt.pack_vectors(CkptRequest.WRITE, self._number, [vector]))
+            self._with("write", request, key, at, self.recorder.intern(data))
+
+    def want_overwrite(self, section: str, count: str, size: str) -> None:
+        """Overwrite a section `count` times."""
+        layout, key = ckpt.CKPT_OVERWRITE_REQUEST, section.encode()
+        for _ in range(int(count)):
+            data = self.recorder.new_message(int(size))
+            total = layout.size + len(key) + len(data)
+            head = pack(layout, CkptRequest.OVERWRITE, total, len(data), self._number, len(key), len(data))
+            self._with("overwrite", head + key + data, key, self.recorder.intern(data))
+
+    def want_read(self, section: str) -> None:
+        """Read a whole section."""
+        self.look_up(section.encode(), "read")
+
+    def look_up(self, key: bytes, what: str = "look up") -> None:
+        """Read a whole section. By default the checkpoint checkers ignore the call."""
+        vector = Vector(key, 0, SECTION_SIZE, SECTION_SIZE)
+        self._with(what, b"".join(ckpt.pack_vectors(CkptRequest.READ, self._number, [vector])), key)
+
+    def _with(self, what: str, request: bytes, *about: Any) -> None:
+        """Queue a call on the open checkpoint, if there is one."""
+        if self._name:
+            self.call(what, request, self._number, self._name, *about)
+
+    def _expiration(self, time: str) -> int:
+        if time == FOREVER:
+            return TIME_END
+        return self.recorder.wall_time(self.incarnation[0]) + _nanoseconds(time)
+
+    # Communication with the daemon.
+
+    def ready(self, pending: Pending) -> Pending | None:
+        """Drop a call on a checkpoint whose open has failed."""
+        return None if pending.about.about[0] == self._refused else pending
+
+    def answered(self, pending: Pending, error: int, answer: bytes) -> None:
+        """Record an answer, and remember a failed open."""
+        super().answered(pending, error, answer)
+        if pending.what == "open" and error != CsError.OK:
+            self._refused = pending.about.about[0]
+            if self._refused == self._number:
+                self._name = ""
+
+    def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
+        """Return the section id for a create, and the data for a read."""
+        if error == CsError.OK and pending.what == "create":
+            return (answer[ckpt.CKPT_SECTION_CREATE_RESPONSE.size :],)
+        if error == CsError.OK and pending.what in ("read", "look up"):
+            return (answer[ckpt.CKPT_READ_RESPONSE.size + ckpt.CKPT_READ_RESULT.size :],)
+        return ()
+
+
+def _nanoseconds(time: str) -> int:
+    return TIME_END if time == FOREVER else int(float(time) * 1e9)

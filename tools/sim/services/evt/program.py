@@ -1,0 +1,173 @@
+"""A simulated client of the event service. It opens one channel at a time and subscribes to everything."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtEvent, EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.cluster.history import Incarnation
+from aisexec_tools.sim.programs.caller import Caller
+from aisexec_tools.sim.programs.program import Pending, Recorder, pack
+
+EVENTS_AT_ONCE = 16
+"""Maximum number of events that the client fetches with one call."""
+
+BYTES_AT_ONCE = 100_000
+"""Maximum bytes of events that the client fetches with one call."""
+
+
+class EvtProgram(Caller):
+    """A simulated client that records its calls for the checkers.
+
+    The `about` of unlink is the channel's name. For other calls it is the handle number and name, then:
+    * publish: the message and retention time; the result is the event id
+    * clear: the event id
+    * subscribe, unsubscribe: the subscription number
+
+    The result of take is, for each event: handle number, subscription, event id, publishing node, message.
+    """
+
+    service: ClassVar[str] = evt.SERVICE_NAME
+    verbs: ClassVar[Mapping[str, str]] = {
+        "open": "NODE PID NAME: open a channel, creating it if necessary",
+        "close": "NODE PID",
+        "unlink": "NODE PID NAME",
+        "publish": "NODE PID COUNT SIZE TIME: publish COUNT events that are retained for TIME seconds",
+        "clear": "NODE PID: clear the retention time of the client's oldest retained event",
+        "subscribe": "NODE PID: subscribe to all events of the open channel",
+        "unsubscribe": "NODE PID",
+    }
+
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
+        self._number = 0
+        self._name = ""
+        """Name of the channel that will be open once all queued calls have finished."""
+        self._refused = 0
+        """Handle number of the last channel that could not be opened."""
+        self._subscription = 0
+        self._subscribed = False
+        self._retained: list[tuple[int, int]] = []
+        """The handle number and event id of each retained event that this client has published."""
+
+    # Plan verbs.
+
+    def want_open(self, name: str) -> None:
+        """Open a channel for publishing and subscribing, creating it if necessary."""
+        if self._name:
+            return
+        self._number += 1
+        self._name = name
+        flags = EvtOpenFlag.PUBLISHER | EvtOpenFlag.SUBSCRIBER | EvtOpenFlag.CREATE
+        layout, what = evt.EVT_OPEN_REQUEST, EvtRequest.CHANNEL_OPEN
+        request = pack(layout, what, layout.size, self._number, 0, flags, pack_name(name.encode()))
+        self._with("open", request)
+
+    def want_close(self) -> None:
+        """Close the open channel, and keep the connection."""
+        layout = evt.EVT_CHANNEL_REQUEST
+        self._with("close", pack(layout, EvtRequest.CHANNEL_CLOSE, layout.size, self._number))
+        self._name, self._subscribed = "", False
+
+    def want_unlink(self, name: str) -> None:
+        """Unlink a channel, whether or not this client has it open."""
+        layout = evt.EVT_UNLINK_REQUEST
+        request = pack(layout, EvtRequest.CHANNEL_UNLINK, layout.size, pack_name(name.encode()))
+        self.call("unlink", request, name)
+
+    def want_publish(self, count: str, size: str, time: str) -> None:
+        """Publish `count` events that are retained for `time` seconds."""
+        layout, retention = evt.EVT_PUBLISH_REQUEST, int(float(time) * 1e9)
+        for _ in range(int(count)):
+            data = self.recorder.new_message(int(size))
+            tail = evt.pack_event_tail((), b"", data)
+            event = EvtEvent(0, 0, retention, 0, 0, 0, len(data), 0, 0)
+            head = pack(layout, EvtRequest.PUBLISH, layout.size + len(tail), self._number, event)
+            self._with("publish", head + tail, self.recorder.intern(data), retention)
+
+    def want_clear(self) -> None:
+        """Clear the retention time of the oldest retained event that this client has published."""
+        self._with("clear", b"", 0)
+
+    def want_subscribe(self) -> None:
+        """Subscribe to all events of the open channel."""
+        if self._subscribed or not self._name:
+            return
+        self._subscription += 1
+        self._subscribed = True
+        layout, filters = evt.EVT_SUBSCRIBE_REQUEST, evt.pack_filters([(EvtFilterType.PASS_ALL, b"")])
+        size = layout.size + len(filters)
+        head = pack(layout, EvtRequest.SUBSCRIBE, size, self._number, self._subscription, 1)
+        self._with("subscribe", head + filters, self._subscription)
+
+    def want_unsubscribe(self) -> None:
+        """Cancel the subscription, if there is one."""
+        if self._subscribed:
+            self._subscribed = False
+            layout, what = evt.EVT_UNSUBSCRIBE_REQUEST, EvtRequest.UNSUBSCRIBE
+            request = pack(layout, what, layout.size, self._number, self._subscription)
+            self._with("unsubscribe", request, self._subscription)
+
+    def _with(self, what: str, request: bytes, *about: Any) -> None:
+        """Queue a call on the open channel, if there is one."""
+        if self._name:
+            self.call(what, request, self._number, self._name, *about)
+
+    # Interaction with the executive.
+
+    def ready(self, pending: Pending) -> Pending | None:
+        """Skip calls on a channel that could not be opened, and fill in the event id of a clear."""
+        about = pending.about.about
+        if about and about[0] == self._refused:
+            return None
+        if pending.what != "clear" or pending.request:
+            return pending
+        known = [event for channel, event in self._retained if channel == about[0]]
+        if not known:
+            return None
+        self._retained.remove((about[0], known[0]))
+        layout = evt.EVT_CLEAR_REQUEST
+        request = pack(layout, EvtRequest.RETENTION_TIME_CLEAR, layout.size, about[0], known[0])
+        about = (*about[:2], known[0])
+        return pending._replace(request=request, about=pending.about._replace(about=about))
+
+    def answered(self, pending: Pending, error: int, answer: bytes) -> None:
+        """Handle a response: note a failed open, or the id of a retained event."""
+        super().answered(pending, error, answer)
+        about = pending.about.about
+        if pending.what == "open" and error != CsError.OK:
+            self._refused = about[0]
+            if self._refused == self._number:
+                self._name, self._subscribed = "", False
+        elif pending.what == "publish" and error == CsError.OK and about[-1]:
+            self._retained.append((about[0], evt.EVT_PUBLISH_RESPONSE.unpack(answer).event_id))
+
+    def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
+        """Return the event id of a publish, or the events of a take."""
+        if error == CsError.OK and pending.what == "publish":
+            return (evt.EVT_PUBLISH_RESPONSE.unpack(answer).event_id,)
+        if error == CsError.OK and pending.what == "take":
+            return tuple(self._taken(answer))
+        return ()
+
+    def _taken(self, answer: bytes) -> list[tuple[int, int, int, int, int]]:
+        taken = []
+        for delivery, event in evt.unpack_taken(answer):
+            head = evt.EVT_EVENT.unpack(event)
+            message = self.recorder.intern(evt.unpack_data(event, head))
+            taken.append(
+                (delivery.channel, delivery.subscription, head.event_id, head.publisher_node, message)
+            )
+        return taken
+
+    def event(self, event: bytes) -> None:
+        """Fetch the queued events when notified, as a client's dispatch function does."""
+        if RESPONSE_HEADER.unpack(event).id == EvtNotice.AVAILABLE:
+            layout = evt.EVT_TAKE_REQUEST
+            request = pack(layout, EvtRequest.EVENTS_TAKE, layout.size, EVENTS_AT_ONCE, BYTES_AT_ONCE)
+            self.call("take", request)

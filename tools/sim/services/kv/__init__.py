@@ -1,0 +1,23 @@
+"""The key-value store in simulated clusters.
+
+    workload, program, work     the clients
+    calls, recorded             what they have seen, in a form that real clients can record too
+    model, clues, streams, replay   rebuild the store from that
+    linearizable, kept, growing, leases, watches, serving   the checkers
+"""
+
+from aisexec_tools.sim.services.kv import growing, kept, leases, linearizable, serving, watches
+from aisexec_tools.sim.services.kv.mutations import MUTATIONS
+from aisexec_tools.sim.services.kv.program import KvProgram
+from aisexec_tools.sim.services.kv.work import draw_work
+from aisexec_tools.sim.services.simulated import SimulatedService
+
+CHECKERS = (growing, kept, linearizable, leases, watches, serving)
+
+KV = SimulatedService(
+    KvProgram,
+    "use the key-value store",
+    draw_work,
+    checkers=tuple(module.check for module in CHECKERS),
+    mutations=MUTATIONS,
+)

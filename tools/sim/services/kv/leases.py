@@ -1,0 +1,103 @@
+"""Checker: a lease lasts for its time after each renewal, ends when nobody renews it, and never returns."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from aisexec_ipc import kv
+from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.services.kv.calls import Call, Observed, carried_out, violation
+from aisexec_tools.sim.services.kv.recorded import observed
+from aisexec_tools.sim.services.kv.replay import Replay
+
+PROPERTY = "store leases"
+
+
+@dataclass
+class _Life:
+    """What clients know of a lease. The workloads never use an id twice."""
+
+    ttl: int = 0
+    granted: float = inf
+    renewed: float = -inf
+    """When the last acknowledged grant or renewal began."""
+    touched: float = -inf
+    """When the last grant or renewal ended, whatever its outcome."""
+    revoked: float = inf
+    """When the first revocation began that was not refused."""
+    alive: list[Call] = field(default_factory=list)
+    gone: list[Call] = field(default_factory=list)
+
+
+def check(history: History) -> None:
+    judge(observed(history))
+
+
+def judge(seen: Observed) -> None:
+    """Raise Violation if a lease ends early, outlasts its time, or exists again."""
+    lives = _lives(seen)
+
+    def may_end(lease: int, by: float) -> bool:
+        life = lives[lease]
+        return by >= min(life.revoked, life.renewed + life.ttl / (1 + seen.drift))
+
+    for lease, life in lives.items():
+        gone = min(life.gone, key=lambda call: call.ended, default=None)
+        if gone is not None and not may_end(lease, gone.ended):
+            text = f"{gone} finds lease {lease} ended, which got {life.ttl} s at {life.renewed:.6f}"
+            raise violation(PROPERTY, text, gone)
+        due = max(life.touched, seen.serves_from) + life.ttl / (1 - seen.drift) + seen.slack
+        for call in life.alive:
+            if gone is not None and call.began > gone.ended:
+                raise violation(PROPERTY, f"{call} finds lease {lease}, which {gone} found ended", gone, call)
+            if life.ttl and call.began > due:
+                raise violation(PROPERTY, f"{call} finds lease {lease}, which was due at {due:.6f}", call)
+    mismatch = Replay(seen, may_end).mismatch if lives else None
+    if mismatch is not None and Replay(seen).mismatch is None:
+        raise violation(PROPERTY, f"the keys of a lease are deleted early, by revision {mismatch.revision}")
+
+
+def _lives(seen: Observed) -> dict[int, _Life]:
+    lives: dict[int, _Life] = defaultdict(_Life)
+    for call in seen.calls:
+        request, result = call.request, call.result
+        if isinstance(request, kv.Grant | kv.Renew):
+            life = lives[result.lease if call.is_done else request.lease]
+            life.touched = max(life.touched, call.ended)
+            if call.is_done and result.ttl > 0:
+                life.ttl, life.renewed = result.ttl, max(life.renewed, call.began)
+                life.granted = min(life.granted, call.ended)
+        elif isinstance(request, kv.Revoke) and (call.is_done or call.is_unknown):
+            lives[request.lease].revoked = min(lives[request.lease].revoked, call.began)
+    for call in seen.served:
+        for lease, exists in _findings(call, lives):
+            if exists:
+                lives[lease].alive.append(call)
+            elif call.began >= lives[lease].granted:
+                lives[lease].gone.append(call)
+    return lives
+
+
+def _findings(call: Call, lives: dict[int, _Life]) -> Iterator[tuple[int, bool]]:
+    """Yield the leases of which an answer tells, and whether each existed."""
+    request, result = call.request, call.result
+    if isinstance(request, kv.Renew):
+        yield request.lease, result.ttl > 0
+    elif isinstance(request, kv.TimeToLive):
+        yield request.lease, result.ttl >= 0
+    elif isinstance(request, kv.ListLeases):
+        yield from ((lease, lease in result.leases) for lease in list(lives))
+    elif isinstance(request, kv.Revoke):
+        yield request.lease, False
+        if call.is_done:
+            yield request.lease, True
+    elif isinstance(request, kv.Put) and call.error is kv.Error.LEASE_NOT_FOUND:
+        yield request.lease, False
+    for one, found in carried_out(request, result):
+        if isinstance(one, kv.Put) and one.lease:
+            yield one.lease, True
+        elif isinstance(one, kv.Range) and not one.revision:
+            yield from ((entry.lease, True) for entry in found.entries if entry.lease)

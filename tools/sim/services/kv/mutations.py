@@ -1,0 +1,93 @@
+"""Planted faults in the key-value store."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from aisexec.services.data.kv import engine
+from aisexec.services.data.kv.calls import Calls
+from aisexec.services.data.kv.clients import Clients
+from aisexec.services.data.kv.lease_timers import LeaseTimers
+from aisexec.services.data.kv.persistence import Persistence
+from aisexec.services.data.kv.watches import Caller, Watches
+from aisexec_ipc import kv
+from aisexec_tools.sim.plans.mutation import Mutations, Patches
+
+MUTATIONS = Mutations("kv")
+
+
+@MUTATIONS.add(
+    "kv-local-reads", "a node answers reads from its own copy at once", "store linearizable", "store numbers"
+)
+def _local_reads() -> Patches:
+    submit = engine.KeyValue._submit
+
+    def read_here(self: engine.KeyValue, caller: Caller, request: kv.Request, body: bytes) -> None:
+        if isinstance(request, kv.Range) and self._clients._header.revision == self.replica.store.revision:
+            self._clients._answer(caller, self.replica.read(request).result)
+        else:
+            submit(self, caller, request, body)
+
+    return [(engine.KeyValue, "_submit", read_here)]
+
+
+@MUTATIONS.add(
+    "kv-answers-early",
+    "a write is acknowledged before it is on the disks",
+    "store linearizable",
+    "store durability",
+    "store numbers",
+)
+def _answers_early() -> Patches:
+    release = Clients.release
+    return [(Clients, "release", lambda self, stored: release(self, 2**63))]
+
+
+@MUTATIONS.add(
+    "kv-keys-unwritten", "the journal gets no changed keys", "store linearizable", "store durability"
+)
+def _keys_unwritten() -> Patches:
+    write = Persistence.write
+    return [(Persistence, "write", lambda self, keys, leases: write(self, (), leases))]
+
+
+@MUTATIONS.add("kv-refused-but-done", "a write in doubt is reported as refused", "store linearizable")
+def _refused_but_done() -> Patches:
+    end = Calls.end
+    return [(Calls, "end", lambda self, call, error: end(self, call, kv.Error.NO_QUORUM))]
+
+
+@MUTATIONS.add("kv-renewal-ignored", "a renewal does not start a lease's time again", "store leases")
+def _renewal_ignored() -> Patches:
+    renew = LeaseTimers.renew
+
+    def only_first(self: LeaseTimers, lease: int, ttl: int) -> None:
+        if lease not in self._renewals:
+            renew(self, lease, ttl)
+
+    return [(LeaseTimers, "renew", only_first)]
+
+
+@MUTATIONS.add("kv-leases-for-ever", "no lease ever runs out", "store leases")
+def _leases_for_ever() -> Patches:
+    return [(engine.KeyValue, "_on_lease_due", lambda *_: None)]
+
+
+@MUTATIONS.add("kv-watch-gap", "a watch misses every third revision that puts a key", "store watches")
+def _watch_gap() -> Patches:
+    publish = Watches.publish
+
+    def skip(self: Watches, events: Sequence[kv.Event], revision: int) -> None:
+        if revision % 3 or events[0].is_deletion:
+            publish(self, events, revision)
+
+    return [(Watches, "publish", skip)]
+
+
+@MUTATIONS.add("kv-calls-not-resent", "a call that a ring change voids is never answered", "store answers")
+def _calls_not_resent() -> Patches:
+    def nothing(*_: Any) -> None:
+        return None
+
+    return [(Calls, "send_again", nothing), (Calls, "_expire", nothing)]

@@ -1,0 +1,92 @@
+"""A simulated client of the key-value store. Its calls are pipelined, and their answers come as events."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import ClassVar, Final
+
+from aisexec_ipc import kv
+from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_tools.sim.cluster.history import Incarnation
+from aisexec_tools.sim.programs.caller import Caller
+from aisexec_tools.sim.programs.program import Recorder
+from aisexec_tools.sim.services.kv.workload import EVERYTHING, Workload
+
+UNDER_WAY_MAX: Final = 4
+"""While this many calls await their answers, the client leaves out its random ones."""
+
+
+class KvProgram(Caller):
+    """Records each request as a call, and each answer as an event."""
+
+    service: ClassVar[str] = kv.SERVICE_NAME
+    verbs: ClassVar[Mapping[str, str]] = {
+        "work": "NODE PID COUNT DELAY: make COUNT random calls, one every DELAY",
+        "put": "NODE PID KEY SIZE: write a value of SIZE bytes",
+        "read": "NODE PID: read all keys, the leases and the status",
+        "watch": "NODE PID: watch all keys from now on",
+        "lease": "NODE PID KEY TTL COUNT: write a key with a new lease, and renew that COUNT times",
+    }
+    unanswered: ClassVar[frozenset[str]] = frozenset({"call"})
+
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
+        self._workload = Workload(f"{incarnation[0]}.{incarnation[1]}.{pid}")
+        self._assembler = Assembler()
+        self._requests: list[kv.Request] = []
+        self._under_way: set[int] = set()
+        self._holds: dict[int, tuple[bytes, int]] = {}
+        """The key and the number of renewals for each grant of the verb `lease`, by call number."""
+        self._has_ended = False
+
+    def _send(self, request: kv.Request) -> int:
+        self._requests.append(request)
+        number = len(self._requests)
+        if not self._has_ended:
+            self._under_way.add(number)
+            self.call("call", pack_call(number, request), request, answered=False)
+        return number
+
+    def want_work(self, count: str, delay: str) -> None:
+        if int(count) > 0 and not self._has_ended:
+            if len(self._under_way) < UNDER_WAY_MAX:
+                self._send(self._workload.request())
+            self.recorder.later(float(delay), lambda: self.want_work(str(int(count) - 1), delay))
+
+    def want_put(self, key: str, size: str) -> None:
+        self._send(kv.Put(key.encode(), self._workload.value(int(size))))
+
+    def want_read(self) -> None:
+        for request in kv.Range(*EVERYTHING), kv.ListLeases(), kv.Status():
+            self._send(request)
+
+    def want_watch(self) -> None:
+        self._send(kv.Watch(*EVERYTHING, 0, True))
+
+    def want_lease(self, key: str, ttl: str, count: str) -> None:
+        self._holds[self._send(kv.Grant(int(ttl)))] = key.encode(), int(count)
+
+    def _renew(self, lease: kv.Lease, count: int) -> None:
+        def renew() -> None:
+            self._send(kv.Renew(lease.lease))
+            self._renew(lease, count - 1)
+
+        if count > 0 and not self._has_ended:
+            # Every other renewal races with the end of the lease.
+            self.recorder.later(lease.ttl * (0.998 if count % 2 else 0.6), renew)
+
+    def event(self, event: bytes) -> None:
+        answer = self._assembler.feed(event)
+        if answer is None:
+            return
+        self.record_event("answer", answer)
+        self._under_way.discard(answer.call)
+        self._workload.on_answer(self._requests[answer.call - 1], answer)
+        if answer.call in self._holds and isinstance(answer.result, kv.Lease):
+            key, count = self._holds.pop(answer.call)
+            self._send(kv.Put(key, self._workload.value(), answer.result.lease))
+            self._renew(answer.result, count)
+
+    def ended(self, how: str) -> None:
+        self._has_ended = True
+        super().ended(how)

@@ -1,0 +1,37 @@
+"""Extracts the calls of the key-value store from the history of a simulated run."""
+
+from __future__ import annotations
+
+from math import inf
+
+from aisexec_ipc.kv import SERVICE_NAME
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.checkers.standing import TERM_TIME, must_have_durable_state, must_have_taken_over
+from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.services.kv.calls import Call, Observed, Received
+
+
+def observed(history: History) -> Observed:
+    """Return the calls, or none if the run is one for which the store promises nothing."""
+    using = programs(history, SERVICE_NAME)
+    has_lost_all = bool(history.weights) and history.disks_lost | history.corosync >= history.weights.keys()
+    if not using or history.corrupted or has_lost_all:
+        return Observed(())
+    calls: list[Call] = []
+    for program in using:
+        node, end = program.incarnation[0], history.ended_at if program.ended is None else program.ended.at
+        own = {
+            number: Call(node, str(program), number, one.about[0], one.called.at, [], end, (one.called,))
+            for number, one in program.calls.items()
+        }
+        for event in program.events:
+            own[event.content[0].call].answers.append(Received(event.at, event.content[0]))
+        calls += own.values()
+    return Observed(calls, _serves_from(history, calls), history.pauses, history.drift)
+
+
+def _serves_from(history: History, calls: list[Call]) -> float:
+    if history.settled_at is None or not must_have_durable_state(history):
+        return inf
+    times = sorted(call.began for call in calls if call.began > history.healed_at + 2 * TERM_TIME)
+    return next((time for time in times if must_have_taken_over(history, time)), inf)

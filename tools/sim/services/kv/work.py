@@ -1,0 +1,17 @@
+"""Draws the steps of simulated clients of the key-value store."""
+
+from __future__ import annotations
+
+from aisexec_tools.sim.plans.step import Step, Worker
+
+
+def draw_work(worker: Worker) -> list[Step]:
+    """Draw one burst of random calls that begins with the client."""
+    draw, at = worker.random, worker.begin
+    count, delay = draw.choice(((12, 0.002), (15, 0.01), (15, 0.05), (12, 0.3)))
+    steps = [worker.step("kv.work", count, delay, at=at)]
+    if draw.random() < 0.3:
+        steps.append(worker.step("kv.lease", draw.choice("abc"), 2, draw.randrange(3), at=at))
+    if draw.random() < 0.05:  # a transfer then has several parts
+        steps.append(worker.step("kv.put", "large", 50_000, at=at))
+    return steps

@@ -1,0 +1,133 @@
+"""The part of a simulated message client that puts jobs into a work queue and takes them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import count
+from typing import Final
+
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg_work as work
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg_work import WorkNotice, WorkOutcome, WorkRequest
+from aisexec_ipc.layouts.sa import pack_name
+from aisexec_tools.sim.cluster.history import Incarnation
+from aisexec_tools.sim.programs.caller import Caller
+from aisexec_tools.sim.programs.program import Recorder, pack
+
+DURABLE_QUEUE: Final = "jobs"
+"""The name of the work queue that is durable. Those with other names are not."""
+
+RETRIES: Final = 20
+"""How often a client repeats a request after TRY_AGAIN. The limit lets a cluster without quorum settle."""
+
+RETRY_PAUSE: Final = 0.3
+
+VERBS: Final[Mapping[str, str]] = {
+    "work": "NODE PID NAME COUNT SECONDS MOST: open a work queue (prefetch, ack timeout, deliveries)",
+    "put": "NODE PID COUNT SIZE: put COUNT jobs with one request",
+    "take": "NODE PID COUNT DELAY ack|nack|keep: ask for jobs COUNT times, and settle them after DELAY",
+}
+
+
+class JobProgram(Caller):
+    """Records the events `queued` (messages), `job` (tag, message, identity, deliveries) and `lost` (tags).
+
+    The `about` of `work` is the queue's name and the ack timeout; that of `ack` and `nack` is the tags.
+    """
+
+    unanswered = frozenset({"put", "want", "ack", "nack"})
+
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
+        self._job_calls = count(1)
+        self._on_result: dict[int, Callable[[int], None]] = {}
+        self._is_open = False
+        self._after_open: list[Callable[[], None]] = []
+        self._takes: deque[tuple[float, str]] = deque()
+        """For each request for jobs, how long the client works on them and what it does then."""
+
+    def want_work(self, name: str, prefetch: str, seconds: str, most: str) -> None:
+        """Open a work queue. MOST is 0 for no limit on deliveries."""
+        names = pack_name(name.encode()), pack_name(f"{name}.dead".encode() if int(most) else b"")
+        numbers = 0, int(float(seconds) * 1e9), int(most), int(prefetch), name.startswith(DURABLE_QUEUE)
+
+        def send(call: int) -> None:
+            layout = work.WORK_OPEN_REQUEST
+            request = pack(layout, WorkRequest.OPEN, layout.size, call, *numbers, *names)
+            self.call("work", request, name, float(seconds))
+
+        self._attempt(send, self._on_open, RETRIES)
+
+    def _on_open(self) -> None:
+        self._is_open = True
+        for action in self._after_open:
+            action()
+
+    def _when_open(self, action: Callable[[], None]) -> None:
+        if self._is_open:
+            action()
+        else:
+            self._after_open.append(action)
+
+    def want_put(self, jobs: str, size: str) -> None:
+        """Put a batch of jobs."""
+        batch = [self.recorder.new_message(max(int(size), 20)) for _ in range(int(jobs))]
+        send = partial(self._send, "put", WorkRequest.PUT, len(batch), work.pack_batch(batch), ())
+        queued = partial(self.record_event, "queued", *map(self.recorder.intern, batch))
+        self._when_open(lambda: self._attempt(send, queued, RETRIES))
+
+    def want_take(self, times: str, delay: str, outcome: str) -> None:
+        """Ask for jobs several times, each time after the previous jobs have arrived."""
+        is_idle = not self._takes
+        self._takes += [(float(delay), outcome)] * int(times)
+        if is_idle:
+            self._when_open(self._ask)
+
+    def _ask(self) -> None:
+        if self._takes:
+            self._send("want", WorkRequest.WANT, 0, b"", (), 0)
+
+    def _send(
+        self, what: str, request: WorkRequest, number: int, body: bytes, about: tuple[int, ...], call: int
+    ) -> None:
+        layout = work.WORK_CALL_REQUEST
+        head = pack(layout, request, layout.size + len(body), call, number)
+        self.call(what, head + body, *about, answered=False)
+
+    def _attempt(self, send: Callable[[int], None], done: Callable[[], None], retries: int) -> None:
+        def on_result(error: int) -> None:
+            if error == CsError.OK:
+                done()
+            elif error == CsError.TRY_AGAIN and retries:
+                self.recorder.later(RETRY_PAUSE, lambda: self._attempt(send, done, retries - 1))
+
+        call = next(self._job_calls)
+        self._on_result[call] = on_result
+        send(call)
+
+    def event(self, event: bytes) -> None:
+        """Handle a notice about the work queue."""
+        kind = RESPONSE_HEADER.unpack(event).id
+        if kind == WorkNotice.RESULT:
+            head = work.WORK_NOTICE.unpack(event)
+            if on_result := self._on_result.pop(head.call, None):
+                on_result(head.error)
+        elif kind == WorkNotice.LOST:
+            self.record_event("lost", *work.unpack_tags(event[work.WORK_NOTICE.size :]))
+        elif kind == WorkNotice.JOBS:
+            self._on_jobs(event)
+
+    def _on_jobs(self, event: bytes) -> None:
+        tags = []
+        for tag, serial, nodeid, deliveries, data in work.unpack_jobs(event):
+            self.record_event("job", tag, self.recorder.intern(data), (nodeid, serial), deliveries)
+            tags.append(tag)
+        delay, what = self._takes.popleft()
+        if what != "keep":
+            outcome = WorkOutcome.DONE if what == "ack" else WorkOutcome.REJECTED
+            settle = what, WorkRequest.SETTLE, outcome, work.pack_tags(tags), tuple(tags), 0
+            self.recorder.later(delay, lambda: self._send(*settle))
+        self._ask()

@@ -1,0 +1,135 @@
+"""Planted faults in the message service, which the checkers must find: see `plans.mutations`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from aisexec.node.executive import Executive
+from aisexec.services.data.msg.engine import Msg
+from aisexec.services.data.msg.partitions import Partition
+from aisexec.services.data.msg.persistence import Persistence
+from aisexec.services.data.msg.reading import Reading
+from aisexec.services.data.msg.request_reply import ReplyWait, ReplyWaits
+from aisexec.services.data.msg.requests import Requests
+from aisexec.services.data.msg.table import Table
+from aisexec.services.data.msg.work.holds import Holds
+from aisexec.services.data.msg.work.messages import Settle
+from aisexec_ipc.layouts.msg_work import WorkOutcome
+from aisexec_tools.sim.plans.mutation import Mutations, Patches
+
+MUTATIONS = Mutations("msg")
+mutation = MUTATIONS.add
+
+
+@mutation("msg-read-again", "messages read just before a membership change are redelivered", "messages once")
+def _msg_read_again() -> Patches:
+    return [(Reading, "flush_removals", lambda self: True)]
+
+
+@mutation("msg-lost", "a merge treats messages unknown to a partition as read", "messages once")
+def _msg_lost() -> Patches:
+    return [(Partition, "has_applied", lambda self, nodeid, serial: True)]
+
+
+@mutation("msg-overtaken", "in long queues a new message overtakes the previous one", "message order")
+def _msg_overtaken() -> Patches:
+    add = Table.add
+
+    def add_before(self: Table, queue: Any, key: Any, priority: int, item: Any, size: int) -> None:
+        add(self, queue, key, priority, item, size)
+        messages = queue.areas[priority].messages
+        if len(messages) > 3:
+            messages[-1], messages[-2] = messages[-2], messages[-1]
+
+    return [(Table, "add", add_before)]
+
+
+@mutation("msg-kept", "nodes with odd ids ignore the removals of other nodes", "message agreement")
+def _msg_kept() -> Patches:
+    taken = Msg._on_taken
+
+    def keep(self: Msg, nodeid: int, message: bytes) -> None:
+        if not self.context.nodeid % 2 or nodeid == self.context.nodeid:
+            taken(self, nodeid, message)
+
+    return [(Msg, "_on_taken", keep)]
+
+
+@mutation("msg-crossed-answers", "a reply goes to the oldest waiting request", "message answers")
+def _msg_crossed_answers() -> Patches:
+    end = ReplyWaits.end
+
+    def end_first(self: ReplyWaits, sender_id: int, error: Any, stored: bytes = b"", *more: Any) -> None:
+        waiting = [number for number, call in self._tickets._calls.items() if isinstance(call, ReplyWait)]
+        end(self, waiting[0] if stored and waiting else sender_id, error, stored, *more)
+
+    return [(ReplyWaits, "end", end_first)]
+
+
+@mutation("msg-never-closed", "the queues of dead clients stay open", "references", "left behind")
+def _msg_never_closed() -> Patches:
+    return [(Requests, "disconnected", lambda self, client: self.connections.pop(client.id))]
+
+
+@mutation("msg-never-safe", "sends are acknowledged before all nodes have the message", "messages once")
+def _msg_never_safe() -> Patches:
+    return [(Msg, "_read_configuration", lambda self: None)]
+
+
+@mutation(
+    "msg-overtakes-itself",
+    "a message sent during a membership change overtakes the node's queued messages",
+    "messages once",
+    "synchronisation",
+)
+def _msg_overtakes_itself() -> Patches:
+    multicast = Executive.multicast
+
+    def at_once(self: Executive, parts: Any, **how: Any) -> bool:
+        self._between_rings = False
+        return multicast(self, parts, **how)
+
+    return [(Executive, "multicast", at_once)]
+
+
+@mutation("msg-removed-later", "the setting `removal: first` is ignored", "messages once")
+def _msg_removed_later() -> Patches:
+    read = Msg._read_configuration
+
+    def forget(self: Msg) -> None:
+        read(self)
+        self.calls.reading.removes_first = False
+
+    return [(Msg, "_read_configuration", forget)]
+
+
+@mutation("msg-quorum-ignored", "queues keep working without quorum", "messages wait for quorum")
+def _msg_quorum_ignored() -> Patches:
+    return [(Msg, "_waits_for_quorum", False)]
+
+
+@mutation("msg-read-on-both-sides", "an isolated reader gets a message already read", "messages once")
+def _msg_read_on_both_sides() -> Patches:
+    return [(Reading, "mark_read_elsewhere", lambda self, was_read: None)]
+
+
+@mutation("msg-durable-answers-early", "changes to durable queues are acknowledged before they are on disk",
+          "durable messages", profile="queues")  # fmt: skip
+def _msg_durable_answers_early() -> Patches:
+    return [(Persistence, "wait", lambda self, serial, answer: answer(False))]
+
+
+@mutation("msg-job-dropped", "the jobs of a dead worker are removed", "jobs at least once", profile="jobs")
+def _msg_job_dropped() -> Patches:
+    settle = Holds.settle
+
+    def drop(self: Holds, message: Settle) -> int:
+        is_abandoned = message.outcome is WorkOutcome.ABANDONED
+        return settle(self, message._replace(outcome=WorkOutcome.DONE) if is_abandoned else message)
+
+    return [(Holds, "settle", drop)]
+
+
+@mutation("msg-holds-forgotten", "a new ring forgets who holds which job", "one worker", profile="jobs")
+def _msg_holds_forgotten() -> Patches:
+    return [(Holds, "by_worker", lambda self: {})]

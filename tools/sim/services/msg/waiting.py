@@ -1,0 +1,35 @@
+"""Checker: with `partition: wait`, a partition without quorum completes no calls.
+
+An open that was in flight when quorum was lost may still complete. Runs with a quorum device are skipped,
+because the device can grant quorum later within the same ring. The response to `work` only confirms that
+its arguments are valid.
+"""
+
+from __future__ import annotations
+
+from aisexec_tools.sim.checkers.calls import programs
+from aisexec_tools.sim.checkers.index import index
+from aisexec_tools.sim.cluster.history import History, Violation
+from aisexec_tools.sim.services.msg.keys import waits
+
+PROPERTY = "messages wait for quorum"
+
+
+def check(history: History) -> None:
+    """Check each ring from the moment at which it is known to have no quorum."""
+    using = programs(history, "msg")
+    votes = history.votes
+    if history.corrupted or (votes and votes.device) or not waits(history) or not using:
+        return
+    for program in using:
+        without = [
+            (tenure.verdict.at, tenure.left_at)
+            for tenure in index(history).tenures[program.incarnation]
+            if tenure.verdict is not None and not tenure.verdict.quorate
+        ]
+        for call in program.calls.values():
+            if call.request in ("msg.open", "msg.work") or not call.done:
+                continue
+            if any(begin < call.until < end for begin, end in without):
+                what = f"{call.request} of {program} succeeds at {call.until:.6f} without quorum"
+                raise Violation(PROPERTY, what, (call.called,))
