@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-MODEL = Path(__file__).parents[2] / "model" / "ledger.pml"
+MODEL = Path(__file__).parent / "ledger.pml"
 TABLES = MODEL.with_name("tables.pml")
 DISK = MODEL.with_name("disk.pml")
 REVERTED = MODEL.with_name("reverted.pml")

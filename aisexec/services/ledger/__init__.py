@@ -1,7 +1,7 @@
 """The ledger decides which partition may act, and when it may take over from an absent node.
 
 Locks, AMF and durable state have no rules of their own for this. docs/internals/ledger.md explains the rules,
-and model/ledger.pml checks them.
+and tests/model/ledger.pml checks them.
 
     voters      the votes of a configuration, and when a set of voters covers
     agreed_voters  the voters and the quorum that other partitions may be counting on

@@ -1,7 +1,8 @@
 """Rules VOTERS, PROMISE, INHERIT and LOWERED: the voters and the quorum that others may be counting on.
 
 A node's own configuration says nothing about that, because a reload, a restart or `corosync-quorumtool`
-changes it in one partition only. See model/voters.pml, and option BY_HAND of model/succession.pml.
+changes it in one partition only. See tests/model/voters.pml, and option BY_HAND of
+tests/model/succession.pml.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ lease. Only one ring can have a majority of the newest term, so every other ring
 
 A term becomes the newest one only by such a majority, by having all nodes, or by proof that all absent nodes
 have stopped. Being the only quorum at the time is not enough, because absent nodes keep their memory of the
-older term. See model/succession.pml.
+older term. See tests/model/succession.pml.
 """
 
 from __future__ import annotations

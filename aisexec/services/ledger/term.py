@@ -1,7 +1,7 @@
 """`begin_term`: what the members of a quorate ring know when they put their ledgers together.
 
 Every member computes the same term from the same messages. The function follows the action of the same name
-in model/ledger.pml, and the comments name the model's rules.
+in tests/model/ledger.pml, and the comments name the model's rules.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 /*
- * A model of how the ledger's terms and a service's table fit together. It adds what model/ledger.pml leaves
+ * A model of how the ledger's terms and a service's table fit together. It adds what tests/model/ledger.pml leaves
  * out: a merge keeps the table of one side, members report what they hold after the term has begun, and a
  * quorum device serves more than two nodes. In return it has no disks, and leases do not change.
  *

@@ -1,5 +1,5 @@
 /*
- * A model of nodes that run corosync for a while. model/ledger.pml has no such change.
+ * A model of nodes that run corosync for a while. tests/model/ledger.pml has no such change.
  *
  * A reverted node votes, but neither reads nor writes its ledger file. It finds the file again when it returns.
  * There are three nodes, of which node 0 changes its lease. Every term is blind, and a write is one step.

@@ -1,10 +1,10 @@
 /*
- * A model of the ledger file, which model/ledger.pml treats as written in one step.
+ * A model of the ledger file, which tests/model/ledger.pml treats as written in one step.
  *
  * A write first reaches the page cache and then the disk. A restarted daemon reads the cache, and a power cut
  * leaves the disk. `LedgerDisk` in aisexec/services/ledger/leases.py has the actions under the same names.
  *
- * The file holds one lease. The invariants are what the rules COVER and RETRACT of model/ledger.pml assume:
+ * The file holds one lease. The invariants are what the rules COVER and RETRACT of tests/model/ledger.pml assume:
  *  - What a daemon acknowledges as stored is on the disk.
  *  - No restart brings back a longer lease than the daemon has last announced.
  *  - A restarted daemon knows the lease that the guard may still be enforcing.

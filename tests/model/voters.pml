@@ -1,5 +1,5 @@
 /*
- * A model of voters that change. model/ledger.pml assumes that at most one partition trusts leases, and this
+ * A model of voters that change. tests/model/ledger.pml assumes that at most one partition trusts leases, and this
  * model checks that, and that a covered term has missed nothing,
  * while nodes reload, or restart with, different configurations in any order.
  *

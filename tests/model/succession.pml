@@ -1,7 +1,7 @@
 /*
  * A model of rule SUCCESSION. With last_man_standing, a ring that has quorum lowers its expected votes to its
  * own size after a while. A majority of that ring and a majority of the whole cluster can then have quorum at
- * the same time. model/ledger.pml assumes that only one of them acts, and this model checks that.
+ * the same time. tests/model/ledger.pml assumes that only one of them acts, and this model checks that.
  *
  * There are five nodes with one vote each, and wait_for_all is not set. The tie breaker is the
  * lowest node, and any half of the expected votes may get quorum. Leases and tables are left out.
