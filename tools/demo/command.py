@@ -39,6 +39,12 @@ INSIDE = "AISEXEC_DEMO_INSIDE"
 """Set in the environment of the copy that runs inside the private namespaces."""
 WORK = Path("/run/demo")
 """Directory for the nodes' files. It is on a tmpfs that disappears with the namespace."""
+NEXT = """\
+What to try next:
+    aisexec --dev           start a single node, without root or a configuration
+    aisctl status           show that node, from a second terminal
+    aisctl --help           list the commands for services, locks, keys and queues
+    aisctl init --help      set up a cluster on real machines"""
 
 
 class DemoError(Exception):
@@ -83,6 +89,7 @@ class Demo:
         self.screen = screen
         self.nodes: dict[int, DemoNode] = {}
         self.visitors = 0
+        self.status = ""
         addresses = {number: network.add_host(number).address for number in NODES}
         for number in NODES:
             self.nodes[number] = DemoNode(number, network.hosts[number], addresses, WORK / f"node{number}")
@@ -212,6 +219,7 @@ class Demo:
         checks["all tables and their update sequences are equal"] = (
             "" if all(end == ends[0] for end in ends) else "they differ"
         )
+        self.status = self.nodes[1].status()
         statuses = {node.number: node.stop() for node in self.nodes.values()}
         self._show_logs()
         checks["all daemons left the ring and exited with status 0"] = (
@@ -352,6 +360,9 @@ def run_demo() -> int:
     if not passed:
         keep_logs(demo, screen)
     screen.step("All checks passed." if passed else "Some checks failed.")
+    print(f"\nBefore the nodes stopped, node 1 showed:\n\n$ aisctl status\n{demo.status}")
+    if passed:
+        print(f"\n{NEXT}")
     return 0 if passed else 1
 
 

@@ -17,7 +17,7 @@ from ..lab import Host
 from .history import History, Message
 
 ROOT = Path(__file__).resolve().parents[2]
-"""The directory that contains the packages: the checkout or site-packages."""
+"""The directory that contains the packages: the checkout, its build/demo or site-packages."""
 TOOLS = __package__.rpartition(".")[0]
 """Name of the parent package: `tools` in a checkout, `aisexec_tools` when installed."""
 
@@ -58,7 +58,8 @@ logging {{
 
 SERVICES = """\
 service page {{
-    run = {python} {script}
+    run = {python} -m {package}.page
+    directory = {root}
     nodes = node2 node3
     address = {address}/24
 }}
@@ -88,7 +89,7 @@ class DemoNode:
         self.configuration = directory / "corosync.conf"
         self.configuration.write_text(CONFIGURATION.format(nodes=nodes, directory=directory, keyfile=keyfile))
         self.services = SERVICES.format(
-            python=sys.executable, script=Path(__file__).with_name("page.py"), address=PAGE_ADDRESS
+            python=sys.executable, package=__package__, root=ROOT, address=PAGE_ADDRESS
         )
         (directory / "amf.conf").write_text(self.services)
         self.histories: list[History] = []
@@ -265,6 +266,14 @@ class DemoNode:
         program = [sys.executable, "-c", VISIT, f"http://{PAGE_ADDRESS}:{PAGE_PORT}/"]
         done = subprocess.run(self.host.enter(program), capture_output=True, text=True, check=False)
         return done.stdout.strip()
+
+    def status(self) -> str:
+        """Return the output of `aisctl status` on this node. Raise RuntimeError if it shows no status."""
+        program = self.host.enter([sys.executable, "-m", f"{TOOLS}.aisctl", "status"])
+        done = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, check=False)
+        if not done.stdout:
+            raise RuntimeError(f"aisctl status failed on node {self.number}: {done.stderr.strip()}")
+        return done.stdout.rstrip()
 
     def close(self) -> None:
         """Kill the client and the daemon."""
