@@ -1,28 +1,20 @@
-# make demo        run three nodes on this machine: the ring forms, splits and heals
-# make quick       unit tests; needs no root
+# make demo        run three nodes on this machine: the ring forms, splits and heals, and a web page fails over
+# make quick       the fast tests; needs no root
 # make test        tests of every feature; as root also with real nodes in network namespaces
-# make test-long   the timing tests and long simulations, which `make test` leaves out
-# make test-matrix the remaining combinations of scenarios, transports, nodes and planted faults
-# make test-all    `make test`, `make test-long` and `make test-matrix`
+# make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
-# make coverage    line coverage, also as HTML in build/coverage/html
 # make lint        ruff and mypy --strict
+# make coverage    line coverage, also as HTML in build/coverage/html
 # make sim         ten thousand simulated clusters, and large rings (minutes)
-# make promises    check that each checker finds the mutations listed for it (minutes)
-# make model       check the model of the ledger with spin (minutes)
 # make fuzz        run atheris on every decoder of external input (a minute each)
-# make sanitize    test the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer
 # make bench       compare throughput, latency and CPU use with corosync (root; half an hour)
-# make quorum      compare every quorum feature with corosync nodes and corosync-vqsim (root; hours)
-# make soak        check that a mixed ring stays stable on faulty links (root; an hour)
-# make neighbours  test mixed clusters with other corosync versions (root; minutes)
-# make drop-in     test with Pacemaker, pcs, crmsh and the Debian package (root; many minutes)
 # make libais      build the C library in libais/lib
 # make examples    build the example programs in build/examples
 # make install     install into PREFIX (/usr/local) below DESTDIR; `make uninstall` removes it
 # make deb         build a Debian package in build/deb
 # make rpm         build an RPM package in build/rpm
 # make wheels      build x86-64 and arm64 wheels in dist/, for each installed Python from 3.11 on
+# make clean       remove .venv and everything that was built
 # Each target first installs what it needs: system packages (as root), then a Python environment in .venv.
 
 PYTHON ?= python3
@@ -32,41 +24,48 @@ export PYTHONDONTWRITEBYTECODE =
 export PYTHONPYCACHEPREFIX ?= $(CURDIR)/build/pycache
 bin = $(VENV)/bin
 # The compiled modules, found in the same way as in setup.py.
-modules = $(sort $(shell find ipc aisexec -name '_*.pyx'))
-sources = setup.cfg setup.py pyproject.toml $(modules) $(sort $(shell find ipc aisexec -name '*.pxd')) \
+folders = ipc aisexec
+modules = $(sort $(shell find $(folders) -name '_*.pyx'))
+sources = setup.py $(modules) $(sort $(shell find $(folders) -name '*.pxd')) \
 	$(wildcard ipc/*.h) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
 library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo quick test test-long test-matrix test-all coverage sim promises model fuzz sanitize bench quorum \
-	test-vm libais examples lint drop-in soak neighbours install uninstall deb rpm wheels clean
+.PHONY: demo quick test test-all test-vm lint coverage sim fuzz bench libais examples install uninstall deb rpm \
+	wheels clean
 
+# The demo runs an unoptimised copy in build/demo, which is ready much sooner than the checkout's own modules.
+# It uses the bytecode that came with Python, and does not compile its own below build/pycache.
+demo: bootstrap-demo $(VENV)/.libraries
+	@PYTHONPYCACHEPREFIX= $(bin)/python setup.py -q build_demo
+	@cd build/demo && PYTHONPYCACHEPREFIX= "$(abspath $(bin))/python" -m aisexec_tools.demo.command
+	@echo 'In this checkout, `make examples` puts these commands into $(bin), and `make test` runs the tests.'
+
+# One of quick, test, ci and all. Each tier includes the ones before it. Example: make test TIER=ci
+TIER ?= test
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
 # Tests with real nodes mostly wait, so there are more workers than cores: see tests/harness/scheduling.py.
 WORKERS ?= 5
 parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
+# $(call tier,NAME,WORKERS) is the command that runs a tier.
+tier = $(bin)/python -m pytest --tier $(1) $(options_$(1)) $(or $(strip $(TESTS)),$(call parallel,$(2)))
+options_quick = -q
+# Tests with other cluster software start slow servers.
+options_all = --timeout 300
+needs_quick = bootstrap-lint
+needs_all = bootstrap-drop-in bootstrap-deb
 
-demo: bootstrap-demo $(VENV)/.stamp
-	@$(bin)/python -m tools.demo.command
+quick: $(needs_quick) $(VENV)/.stamp $(library)
+	@$(call tier,quick,2)
 
-quick: bootstrap-lint $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest -q --quick $(call parallel,2)
+test: $(or $(needs_$(TIER)),bootstrap-test) $(VENV)/.stamp $(library)
+	@$(call tier,$(TIER),$(WORKERS))
 
-test: bootstrap-test $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest $(or $(strip $(TESTS)),$(call parallel,$(WORKERS)))
-
-test-long: bootstrap-test $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest --all -m "more and not matrix" $(or $(strip $(TESTS)),$(call parallel,4))
-
-test-matrix: bootstrap-test $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest --all -m matrix $(or $(strip $(TESTS)),$(call parallel,2))
-
-test-all: test
-	@$(MAKE) --no-print-directory test-long
-	@$(MAKE) --no-print-directory test-matrix
+test-all: $(needs_all) $(VENV)/.stamp $(library)
+	@$(call tier,all,$(WORKERS))
 
 # Arguments for pytest, as in: make test-vm VM="tests/vm/test_lab.py -x"
 VM ?= tests/vm
@@ -91,19 +90,13 @@ sim: bootstrap-lint $(VENV)/.stamp
 	$(bin)/aisexec-sim --seeds $(SERVICE_SEEDS) --profile services --jobs $$(nproc)
 	$(bin)/python -m aisexec.sim.cluster.large 32 64
 
-promises: bootstrap-lint $(VENV)/.stamp
-	@$(bin)/python -m pytest --all $(call parallel,3) tests/sim/test_promises.py tests/sim/test_mutations.py
-
-model: bootstrap-test $(VENV)/.stamp
-	@$(bin)/python -m pytest --all $(call parallel,2) tests/model
-
 # Example: make fuzz SECONDS=600 TARGETS="totem_recovery ipc_server"
 SECONDS ?= 60
 TARGETS ?=
 
 fuzz: bootstrap-lint $(VENV)/.stamp
 	@$(bin)/python -c "import atheris" 2>/dev/null || \
-		$(bin)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev,fuzz]'
+		$(pip_install) --no-build-isolation --editable '.[dev,fuzz]'
 	$(bin)/python -m tests.fuzz.run --seconds $(SECONDS) $(TARGETS)
 
 programs = $(filter-out testamf,$(basename $(notdir $(wildcard libais/examples/*.c)))) $(addprefix testamf,1 2 3 4 5 6)
@@ -119,40 +112,21 @@ build/examples/testamf%: libais/examples/testamf.c $(wildcard libais/examples/*.
 	@mkdir -p $(@D)
 	$(compile) -DNUMBER=$*
 
-# Arguments for pytest, as in: make sanitize SANITIZE="tests/unit -k twin"
-SANITIZE ?=
-
-sanitize: bootstrap-lint $(VENV)/.stamp
-	$(bin)/python -m tests.sanitize $(SANITIZE)
-
 # Example: make bench BENCH="--quick --only one latency"
 BENCH ?=
 
 bench: bootstrap-test $(VENV)/.stamp
 	$(bin)/python -m tests.bench $(BENCH)
 
-# Example: make quorum VQSIM=2000 FEATURE=device
-VQSIM ?= 600
-FEATURE ?= 1
-
-quorum: bootstrap-test $(VENV)/.stamp
-	AISEXEC_VQSIM=$(VQSIM) AISEXEC_QUORUM_MATRIX=$(FEATURE) $(bin)/python -m pytest -q tests/quorum
-
 libais: bootstrap-lint $(VENV)/.stamp $(library)
 
-# Installing into .venv builds the library too. This rule rebuilds it quickly after a change.
+# Setting up .venv builds the library too. This rule rebuilds it quickly after a change.
 $(library): $(library_sources) | $(VENV)/.stamp
 	@$(bin)/python setup.py -q build_libais
 
 lint: bootstrap-lint $(VENV)/.stamp
 	$(bin)/ruff check .
 	$(bin)/mypy
-
-# Arguments for pytest, as in: make drop-in DROP_IN="tests/drop_in/test_qdevice.py"
-DROP_IN ?= tests/drop_in
-
-drop-in: bootstrap-drop-in bootstrap-deb $(VENV)/.stamp
-	$(bin)/python -m pytest --timeout 300 $(DROP_IN)
 
 # Example: make install PREFIX=/usr DESTDIR=/tmp/image; see tools/install.
 PREFIX ?= /usr/local
@@ -162,17 +136,6 @@ install: bootstrap-lint
 
 uninstall:
 	@PYTHON=$(PYTHON) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) tools/install remove
-
-# Example: make soak MINUTES=10 MIX=aaa MODE=active
-MINUTES ?= 60
-MIX ?= sasa
-MODE ?= passive
-
-soak: bootstrap-test $(VENV)/.stamp
-	$(bin)/python -m tests.soak --minutes $(MINUTES) --mix $(MIX) --mode $(MODE)
-
-neighbours: bootstrap-test $(VENV)/.stamp
-	$(bin)/python -m tests.drop_in.neighbours
 
 # Packages are built from a copy, so that they contain no build products of this checkout and leave none.
 copy_sources = tar -c --exclude='*.so' --exclude='_*.c' --exclude=__pycache__ --exclude=.venv \
@@ -201,22 +164,39 @@ wheels: bootstrap-lint
 bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm bootstrap-vm: bootstrap-%:
 	@PYTHON=$(PYTHON) tools/bootstrap $*
 
-# The editable installation builds the compiled modules in place. It is repeated if a module is missing or
-# older than its source.
+# pip starts faster with the bytecode that was installed beside it. The libraries get theirs when imported.
+pip_install = PYTHONPYCACHEPREFIX= $(bin)/python -m pip install --quiet --disable-pip-version-check --no-compile
+requirements = import configparser, tomllib; setup = configparser.ConfigParser(); setup.read("setup.cfg"); \
+	build = tomllib.load(open("pyproject.toml", "rb"))["build-system"]; \
+	print(setup["options"]["install_requires"], *build["requires"], sep="\n")
+
+# These are the libraries that aisexec needs to build and to run.
+$(VENV)/.libraries: setup.cfg pyproject.toml | bootstrap-lint
+	@[ -x $(bin)/python ] || { echo "creating $(VENV)"; PYTHONPYCACHEPREFIX= $(PYTHON) -m venv $(VENV); }
+	@echo "installing libraries into $(VENV)"
+	@$(bin)/python -c '$(requirements)' >$@.txt
+	@$(pip_install) --requirement $@.txt
+	@touch $@
+
+# The modules are built in place. The rule is repeated if a module is missing or older than its source.
 python = $(firstword $(wildcard $(bin)/python) $(PYTHON))
 suffix = $(shell $(python) -c 'import sysconfig; print(sysconfig.get_config_var("EXT_SUFFIX"))' 2>/dev/null)
 stale = $(shell for module in $(modules:.pyx=); do \
 	[ "$$module$(suffix)" -nt "$$module.pyx" ] || echo "$$module"; done)
 ifneq ($(strip $(stale)),)
-.PHONY: $(VENV)/.stamp
+.PHONY: $(VENV)/.modules
 endif
-$(VENV)/.stamp: $(sources) Makefile | bootstrap-lint
-	@echo "setting up $(VENV)"
-	@[ -x $(bin)/python ] || $(PYTHON) -m venv $(VENV)
-	@$(bin)/python -m pip install --quiet --disable-pip-version-check --editable '.[dev]'
+$(VENV)/.modules: $(sources) $(VENV)/.libraries
+	@$(bin)/python setup.py -q build_ext --inplace
+	@touch $@
+
+# The editable installation adds the commands, and finds the modules already built.
+$(VENV)/.stamp: setup.py $(VENV)/.libraries | $(VENV)/.modules
+	@echo "installing aisexec's commands and the test tools into $(VENV)"
+	@$(pip_install) --no-build-isolation --editable '.[dev]'
 	@touch $@
 
 clean:
-	rm -rf aisexec_guard aisexec_ipc libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
-	find ipc aisexec -name '_*.so' -delete
+	rm -rf aisexec_guard aisexec_ipc aisexec_tools libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	find $(folders) -name '_*.so' -delete
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

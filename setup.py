@@ -1,24 +1,32 @@
 """Builds the compiled parts. setup.cfg describes the rest of the distribution.
 
-Every `_name.pyx` under ipc/ and aisexec/ becomes a module, and libais/src becomes the C library in
-libais/lib. CFLAGS from the environment take precedence.
+Every `_name.pyx` under FOLDERS becomes a module, and libais/src becomes the C library in libais/lib. CFLAGS
+from the environment take precedence.
 
-    python setup.py build_libais      # builds only that library, in place
+    python setup.py build_ext --inplace   # rebuilds what has changed in a checkout
+    python setup.py build_libais          # builds only the C library, in place
+    python setup.py build_demo            # builds an unoptimised copy for `make demo` in build/demo
 
 Some packages get a prefix to avoid name clashes: the folder `ipc` is installed as `aisexec_ipc`.
 """
 
+import compileall
+import copy
+import gc
 import os
+import re
 import shutil
 import struct
 import sys
 import sysconfig
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
 FOLDERS = ("ipc", "aisexec")
+"""The folders that hold compiled modules. The Makefile lists them too."""
 TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
 NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}
@@ -61,11 +69,24 @@ def extension(path: Path) -> Extension:
     )
 
 
+# Resource agents call these commands often, so a C program avoids Python's start-up time.
+AGENTS_COMMAND = "ocf"
+AGENTS_MAIN = "libais/ocf/command.c"
+AGENTS_SHARED = [
+    *RING,
+    *(
+        f"libais/src/{name}.c"
+        for name in ("call", "connection", "fork", "handles", "handshake", "timed_lock")
+    ),
+]
+"""The library's sources that the command needs too."""
+
 CLIENT_LIBRARY = Extension(
     "libais.lib.libais",
     [*RING, *sorted(path.as_posix() for path in Path("libais/src").glob("*.c"))],
     depends=[
         "libais/src/libais.map",
+        AGENTS_MAIN,
         *sorted(path.as_posix() for top in ("ipc", "libais") for path in Path(top).rglob("*.h")),
     ],
     include_dirs=["libais/include", "ipc"],
@@ -80,73 +101,114 @@ CLIENT_LIBRARY = Extension(
 )
 
 
-# Resource agents call these commands often, so a C program avoids Python's start-up time.
-AGENTS_COMMAND = "ocf"
-AGENTS_SOURCES = [
-    *RING,
-    "libais/ocf/command.c",
-    *(
-        f"libais/src/{name}.c"
-        for name in ("call", "connection", "fork", "handles", "handshake", "timed_lock")
-    ),
-]
-
-
 def link_packages() -> None:
     """Link the installed package names to their folders, for Cython, mypy and imports from the checkout."""
-    for folder in ("guard", "ipc"):
-        if not os.path.lexists(NAMES[folder]):
+    for folder in ("guard", *FOLDERS):
+        if folder in NAMES and not os.path.lexists(NAMES[folder]):
             os.symlink(folder, NAMES[folder])
 
 
+def show_progress(done: int, total: int) -> None:
+    """Update one line on a terminal. In a log, write a line for every tenth step."""
+    text = f"compiling: {done} of {total}"
+    if sys.stdout.isatty():
+        print(f"\r{text}", end="\n" if done == total else "", flush=True)
+    elif done % 10 == 0 or done == total:
+        print(text, flush=True)
+
+
 class BuildExtensions(build_ext):
+    def finalize_options(self) -> None:
+        if self.inplace or self.editable_mode:
+            # pip would build in a new temporary directory, and so compile everything each time.
+            self.build_lib = self.build_lib or "build/checkout/lib"
+            self.build_temp = self.build_temp or "build/checkout/objects"
+        super().finalize_options()
+        self.parallel = self.parallel or len(os.sched_getaffinity(0))
+
     def run(self) -> None:
         self.check_needs()
         link_packages()
-        CLIENT_LIBRARY.depends += protocol_headers()
+        if CLIENT_LIBRARY in self.extensions:
+            CLIENT_LIBRARY.depends += protocol_headers()
         self.translate()
-        place = Path("." if self.inplace else self.build_lib, "libais/lib")
-        place.mkdir(parents=True, exist_ok=True)
         super().run()
+
+    def translate(self) -> None:
+        """Translate the .pyx files that have changed to C."""
+        from Cython.Build import cythonize
+
+        modules = [each for each in self.extensions if each is not CLIENT_LIBRARY]
+        if new := sum(not Path(each.sources[0]).with_suffix(".c").exists() for each in modules):
+            print(f"translating {new} Cython modules to C", flush=True)
+        gc.set_threshold(100_000)  # Cython keeps its syntax trees, so frequent collections free little.
+        made = cythonize(modules, include_path=["."], nthreads=self.parallel, quiet=True)
+        by_name = {each.name: each for each in made}
+        for each in modules:
+            each.sources = by_name[each.name].sources
+            each.depends = by_name[each.name].depends
+
+    def build_extensions(self) -> None:
+        self.check_extensions_list(self.extensions)
+        stale = [each for each in self.extensions if self.needs_building(each)]
+        # The largest come first, so that all cores finish at about the same time.
+        stale.sort(key=lambda each: (each is not CLIENT_LIBRARY, -os.path.getsize(each.sources[0])))
+        with ThreadPoolExecutor(self.parallel) as pool:
+            jobs = [pool.submit(self.build_one, each) for each in stale]
+            try:
+                for done, job in enumerate(as_completed(jobs), 1):
+                    job.result()
+                    show_progress(done, len(jobs))
+            finally:
+                pool.shutdown(cancel_futures=True)
+
+    def needs_building(self, each: Extension) -> bool:
+        """Return true unless the result is newer than its sources and was built with the same flags."""
+        result, record = Path(self.get_ext_fullpath(each.name)), self.record_of(each)
+        if self.force or not result.exists() or not record.exists() or record.read_text() != self.flags(each):
+            return True
+        return max(map(os.path.getmtime, [*each.sources, *each.depends])) > result.stat().st_mtime
+
+    def record_of(self, each: Extension) -> Path:
+        return Path(self.build_temp, f"{each.name}.flags")
+
+    def flags(self, each: Extension) -> str:
+        tools = (self.compiler.compiler_so, self.compiler.linker_so)
+        return repr((*tools, each.extra_compile_args, each.extra_link_args, each.sources))
+
+    def build_one(self, each: Extension) -> None:
+        self.record_of(each).unlink(missing_ok=True)
+        own = copy.copy(self)
+        own.force = True
+        # Each gets its own objects, because the library and aisexec_ipc._ring share sources.
+        own.build_temp = os.path.join(self.build_temp, each.name)
+        own.build_extension(each)
+        if each is CLIENT_LIBRARY:
+            own.complete_library()
+        self.record_of(each).write_text(self.flags(each))
+
+    def complete_library(self) -> None:
+        """Put the library's other names and the command for resource agents beside it."""
+        place = Path(self.build_lib, "libais/lib")
         for name in LINK_NAMES:
             # These are linker scripts, because a wheel cannot hold symbolic links.
             (place / f"lib{name}.so").write_text(f"INPUT({SONAME})\n")
-        self.build_command(place)
-
-    def build_command(self, place: Path) -> None:
-        """Build the command for resource agents, in the library's directory."""
         objects = self.compiler.compile(
-            AGENTS_SOURCES,
-            output_dir=os.path.join(self.build_temp, AGENTS_COMMAND),
+            [AGENTS_MAIN],
+            output_dir=self.build_temp,
             include_dirs=["libais/include", "libais/src", "ipc"],
             extra_postargs=CLIENT_LIBRARY.extra_compile_args,
         )
+        objects += self.compiler.object_filenames(AGENTS_SHARED, output_dir=self.build_temp)
         self.compiler.link_executable(
             objects, AGENTS_COMMAND, output_dir=place.as_posix(), extra_postargs=["-pthread", "-s"]
         )
 
-    def finalize_options(self) -> None:
-        super().finalize_options()
-        self.parallel = self.parallel or os.cpu_count()
-
-    def translate(self) -> None:
-        """Translate the .pyx files to C."""
-        from Cython.Build import cythonize
-
-        modules = [each for each in self.extensions if each.name != CLIENT_LIBRARY.name]
-        made = {each.name: each for each in cythonize(modules, include_path=["."], nthreads=self.parallel)}
-        for each in modules:
-            each.sources = made[each.name].sources
-            each.depends = made[each.name].depends
-
-    def build_extensions(self) -> None:
-        every = self.extensions
-        # Build the library first: it shares sources and object paths with aisexec_ipc._ring.
-        self.extensions = [each for each in every if each.name == CLIENT_LIBRARY.name]
-        super().build_extensions()
-        self.extensions = [each for each in every if each.name != CLIENT_LIBRARY.name]
-        super().build_extensions()
-        self.extensions = every
+    def copy_extensions_to_source(self) -> None:
+        self.mkpath("libais/lib")
+        super().copy_extensions_to_source()
+        for path in Path(self.build_lib, "libais/lib").iterdir():
+            self.copy_file(path.as_posix(), "libais/lib")
 
     def get_ext_filename(self, fullname: str) -> str:
         *folders, name = fullname.split(".")
@@ -186,12 +248,37 @@ class BuildLibrary(BuildExtensions):
     """Builds only the C library, in place."""
 
     def finalize_options(self) -> None:
-        super().finalize_options()
         self.inplace = True
-        self.extensions = [each for each in self.extensions if each.name == CLIENT_LIBRARY.name]
+        super().finalize_options()
+        self.extensions = [CLIENT_LIBRARY]
 
     def translate(self) -> None:
         pass
+
+
+class BuildDemo(BuildExtensions):
+    """Builds a copy of the packages in build/demo, without the simulator's modules and the C library.
+
+    The modules are not optimised, which takes a third of the time. They stay in that directory, where no
+    test, benchmark or package looks for them.
+    """
+
+    def finalize_options(self) -> None:
+        self.build_lib, self.build_temp = "build/demo", "build/demo-objects"
+        super().finalize_options()
+        modules = [each for each in self.extensions if each is not CLIENT_LIBRARY]
+        self.extensions = [each for each in modules if "sim" not in each.name.split(".")]
+        for each in self.extensions:
+            each.extra_compile_args += ["-O0", "-g0"]
+
+    def run(self) -> None:
+        for path in list(Path(self.build_lib).rglob("*.py")):
+            path.unlink()  # Its source may have been moved or deleted.
+        self.distribution.get_command_obj("build_py").build_lib = self.build_lib
+        self.run_command("build_py")
+        # Otherwise each of the three daemons would compile the same bytecode while the demo waits for them.
+        compileall.compile_dir(Path(self.build_lib, "aisexec"), rx=re.compile("/sim/"), quiet=1)
+        super().run()
 
 
 def refuse_machine() -> None:
@@ -211,7 +298,7 @@ def main() -> None:
     setup(
         packages=[*packages, *EARLIER],
         package_dir={NAMES.get(top, top): top for top in TOPS} | EARLIER,
-        cmdclass={"build_ext": BuildExtensions, "build_libais": BuildLibrary},
+        cmdclass={"build_ext": BuildExtensions, "build_libais": BuildLibrary, "build_demo": BuildDemo},
         ext_modules=[*(extension(path) for path in modules), CLIENT_LIBRARY],
     )
 

@@ -47,7 +47,7 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
     parser.add_argument("--output", type=Path, default=DIRECTORY, help="directory for the results")
     arguments = parser.parse_args(argv)
     if arguments.beside and not python_of(arguments.beside).exists():
-        parser.error(f"{python_of(arguments.beside)} is missing: run `make demo` there first")
+        parser.error(f"{python_of(arguments.beside)} is missing: run `make libais` there first")
     effort = QUICK if arguments.quick else Effort()
     given = {
         "rounds": arguments.rounds,

@@ -6,6 +6,7 @@ import configparser
 import importlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -127,6 +128,42 @@ runpy.run_path("setup.py", run_name="__main__")
     assert done.returncode != 0
     assert f"aisexec needs a 64-bit little-endian machine and Python; this is {described}" in done.stderr
     assert not any(tmp_path.iterdir())
+
+
+def test_demo_build_stays_apart_and_is_repeated_only_after_a_change(tmp_path: Path) -> None:
+    pytest.importorskip("Cython")
+    shutil.copy(ROOT / "setup.py", tmp_path)
+    for name in ("__init__.py", "_used.pyx", "sim/__init__.py", "sim/_unused.pyx", "../ipc/earlier/old.py"):
+        path = tmp_path / "aisexec" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("# cython: language_level=3\n")
+
+    def compiles(flags: str) -> bool:
+        command = [sys.executable, "setup.py", "-q", "build_demo", "-j", "1"]
+        return b"compiling: 1 of 1" in subprocess.check_output(
+            command, cwd=tmp_path, env={**os.environ, "CFLAGS": flags}
+        )
+
+    assert [compiles("-DONE"), compiles("-DONE"), compiles("-DTWO")] == [True, False, True]
+    assert [path.parent for path in tmp_path.rglob("*.so")] == [tmp_path / "build/demo/aisexec"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "needs", "options"),
+    [
+        (["quick"], "lint", "--tier quick -q -n 2"),
+        (["test"], "test", "--tier test -n 5"),
+        (["test", "TIER=ci"], "test", "--tier ci -n 5"),
+        (["test", "TIER=all"], "drop-in", "--tier all --timeout 300 -n 5"),
+        (["test-all", "TESTS=tests/model"], "drop-in", "--tier all --timeout 300 tests/model"),
+    ],
+)
+def test_make_targets_select_their_tier(arguments: list[str], needs: str, options: str) -> None:
+    # The make that runs this test passes its own variables on in the environment.
+    environment = {"PATH": os.environ["PATH"]}
+    recipe = subprocess.check_output(["make", "-n", *arguments], cwd=ROOT, env=environment, text=True)
+    assert f"tools/bootstrap {needs}\n" in recipe
+    assert f"pytest {options}" in " ".join(recipe.split())
 
 
 def test_build_needs_cython() -> None:
