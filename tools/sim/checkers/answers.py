@@ -14,8 +14,12 @@ UNANSWERED = frozenset(
 )
 """Requests for which the client library expects no response."""
 
-DURABLE = ("ckpt", "msg")
-"""The services that refuse durable changes on a node without quorum."""
+WRITES = frozenset(
+    [f"ckpt.{verb}" for verb in ("open", "unlink", "retain", "create", "delete", "expire")]
+    + ["ckpt.write", "ckpt.overwrite"]
+    + [f"msg.{verb}" for verb in ("open", "unlink", "group", "send", "ask", "get", "reply")]
+)
+"""The requests that change a checkpoint or a queue. A node without quorum refuses them if that is durable."""
 
 LATE = 1.1
 """Factor by which a call may exceed its timeout, to allow for slow node clocks."""
@@ -29,15 +33,20 @@ def check(history: History) -> None:
         if program.stray:
             record = program.stray[0]
             raise Violation(PROPERTY, f"{program} gets an unsolicited response", (record,))
-        if program.service in DURABLE and waits_for_all(history, program.incarnation):
-            continue
         for call in program.calls.values():
-            if call.answer is None and program.service not in waiting and _had_time(history, program, call):
+            if call.answer is not None or program.service in waiting or not _had_time(history, program, call):
+                continue
+            is_refused = _is_durable_write(history, program, call)
+            if not (is_refused and waits_for_all(history, program.incarnation)):
                 raise Violation(
                     PROPERTY,
                     f"{program} calls {call.request}{call.about} at {call.called.at:.6f} and gets no answer",
                     (call.called,),
                 )
+
+
+def _is_durable_write(history: History, program: ClientHistory, call: Call) -> bool:
+    return call.request in WRITES and bool(history.keys.get(f"{program.service}.durable"))
 
 
 def _had_time(history: History, program: ClientHistory, call: Call) -> bool:
