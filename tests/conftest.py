@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import itertools
 import os
@@ -12,20 +13,23 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
+from tests.harness import forking
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
 from tests.harness.rings import Rings
 from tests.harness.scheduling import Scheduling, WorkerLock, arrange
-from tests.harness.selection import UNMATCHED, is_quick, mark_long, seed_of
+from tests.harness.tiers import TIERS, rank_of_file, ranks, seed_of
 
 GC_THRESHOLDS = 20_000, 10, 10
 """Garbage is collected rarely, because a simulated cluster keeps its records until they are checked."""
 
+ENVIRONMENT = pytest.StashKey[dict[str, str]]()
+"""The environment before any test has changed it."""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--quick", action="store_true", help="run only the tests of `make quick`")
-    parser.addoption("--all", action="store_true", help="also run the long tests (mark `more`)")
+    parser.addoption("--tier", choices=TIERS, default="test", help="run this tier and the ones before it")
     parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
 
 
@@ -41,6 +45,7 @@ def pytest_configure(config):
     # An activated virtual environment would hide the stock corosync-* tools behind ours.
     folders = os.environ["PATH"].split(os.pathsep)
     os.environ["PATH"] = os.pathsep.join(each for each in folders if not Path(each, "../pyvenv.cfg").exists())
+    config.stash[ENVIRONMENT] = forking.environment()
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(WorkerLock(config))
 
@@ -50,28 +55,36 @@ def pytest_xdist_make_scheduler(config, log):
 
 
 def pytest_ignore_collect(collection_path, config):
-    if config.getoption("--quick") and collection_path.match("test_*.py"):
-        return not is_quick(str(collection_path.relative_to(config.rootpath))) or None
+    """Do not import a file whose tests all belong to higher tiers."""
+    if collection_path.name.startswith("test_") and collection_path.suffix == ".py":
+        return rank_of_file(collection_path) > TIERS.index(config.getoption("--tier")) or None
     return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let one worker at a time import a file, so that the others find its bytecode in the cache."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Deselect the long tests unless they were asked for, and group the rest for the workers.
-
-    This runs before pytest applies `-m`, so that `--all -m more` selects exactly the long tests.
-    """
-    unmatched = mark_long(items)
-    if config.args_source is config.ArgsSource.TESTPATHS and not config.getoption("--quick"):
-        config.stash[UNMATCHED] = unmatched
+    """Deselect the tests of higher tiers unless they were named, and group the rest for the workers."""
+    highest = TIERS.index(config.getoption("--tier"))
     limit = config.getoption("--seeds-below")
-    with_long = config.getoption("--all") or any("::" in argument for argument in config.args)
-
-    def is_wanted(item: pytest.Item) -> bool:
-        return (limit is None or seed_of(item) < limit) and (with_long or not item.get_closest_marker("more"))
-
-    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
-    items[:] = filter(is_wanted, items)
+    files = (argument.partition("::")[0] for argument in config.args if "::" in argument)
+    named = {Path(os.path.abspath(config.invocation_params.dir / file)) for file in files}
+    wanted, others = [], []
+    for item, rank in zip(items, ranks(items), strict=True):
+        item.user_properties.append(("tier", TIERS[rank]))  # for --junitxml
+        is_wanted = (rank <= highest or item.path in named) and (limit is None or seed_of(item) < limit)
+        (wanted if is_wanted else others).append(item)
+    config.hook.pytest_deselected(items=others)
+    items[:] = wanted
     arrange(items)
 
 
@@ -80,9 +93,14 @@ def pytest_collection_finish(session):
     gc.freeze()
 
 
-def variant(*values: object) -> pytest.ParameterSet:
-    """Return parameters for a case that runs only with --all."""
-    return pytest.param(*values, marks=pytest.mark.more)
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    forking.usual_environment = None if item.get_closest_marker("executed") else item.config.stash[ENVIRONMENT]
+
+
+def variant(*values: object, tier: str = "all") -> pytest.ParameterSet:
+    """Return the parameters of a case that runs only from this tier on."""
+    return pytest.param(*values, marks=pytest.mark.tier(tier))
 
 
 def need(mix: str) -> None:

@@ -49,6 +49,7 @@ def test_errors_are_as_documented(program: str, node: Node) -> None:
     assert printed == documented(HEADERS[program])
 
 
+@pytest.mark.tier("ci")
 def test_requests_are_answered_after_the_daemon_resumes(rings: Rings) -> None:
     """lck_errors pauses the daemon during some calls. The requests that follow must still be answered."""
     need("a")

@@ -126,6 +126,7 @@ def env(tmp_path: Path, extra: str) -> Iterator[WebCluster]:
         env.close()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.alone
 def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) -> None:
     first = env.wait_for()
@@ -140,6 +141,7 @@ def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) ->
     env.assert_answered("node1")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.alone
 def test_failover_when_the_node_stops_cleanly(env: WebCluster) -> None:
     env.nodes[1].stop()
@@ -166,6 +168,7 @@ class TestFencing:
     def extra(self, fence: Fence) -> str:
         return fence.section
 
+    @pytest.mark.tier("ci")
     def test_failover_does_not_wait_for_the_lease(self, env: WebCluster, fence: Fence) -> None:
         started_late = fence.off  # the others fence a node that takes longer to start than the lease lasts
         env.lose_power(1)
@@ -175,6 +178,7 @@ class TestFencing:
         assert env.outage() < 3.5
 
 
+@pytest.mark.tier("ci")
 def test_failover_when_the_node_is_partitioned(env: WebCluster) -> None:
     """The node stops the program before another starts it, and the service does not fail back."""
     env.cluster.network.unplug(1)
@@ -187,6 +191,7 @@ def test_failover_when_the_node_is_partitioned(env: WebCluster) -> None:
     env.assert_answered("node1", "node2")
 
 
+@pytest.mark.tier("ci")
 def test_failover_when_the_daemon_is_killed(env: WebCluster) -> None:
     env.nodes[1].kill()
     env.wait_for(lambda answer: answer.node == "node2")
@@ -198,7 +203,7 @@ def test_failover_when_the_daemon_is_killed(env: WebCluster) -> None:
     env.assert_answered("node1", "node2")
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_failover_when_the_daemon_hangs(env: WebCluster) -> None:
     """The lease is not renewed, so the guard stops the program in time."""
     env.nodes[1].pause()
@@ -211,7 +216,7 @@ def test_failover_when_the_daemon_hangs(env: WebCluster) -> None:
     env.assert_answered("node1", "node2")
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_failover_when_the_guard_is_killed(env: WebCluster) -> None:
     """The next guard stops the orphaned program, and the standby node takes over."""
     os.kill(guard_of(env.nodes[1].pid), signal.SIGKILL)
@@ -226,6 +231,7 @@ def guard_of(executive: int) -> int:
     return int(guard)
 
 
+@pytest.mark.tier("ci")
 def test_reload_removes_and_adds_services(env: WebCluster) -> None:
     for node in env.nodes.values():
         (node.directory / "amf.conf").unlink()
@@ -240,7 +246,7 @@ def test_reload_removes_and_adds_services(env: WebCluster) -> None:
     assert env.wait_for().node == "node2", "node 2 was started without an amf.conf"
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_service_returns_after_a_full_cluster_restart(env: WebCluster) -> None:
     for node in env.nodes.values():
         node.signal(signal.SIGTERM)
@@ -251,6 +257,7 @@ def test_service_returns_after_a_full_cluster_restart(env: WebCluster) -> None:
     env.assert_answered("node1")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.alone
 def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None:
     def amf(*words: str) -> tuple[int, str]:

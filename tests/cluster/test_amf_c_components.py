@@ -98,6 +98,7 @@ def amf(places: list[int], text: str, tmp_path: Path) -> Iterator[AmfCluster]:
         yield amf
 
 
+@pytest.mark.tier("ci")
 def test_openais_quickstart_scenario(amf: AmfCluster, places: list[int]) -> None:
     """This follows QUICKSTART of OpenAIS 0.70.1, in which one of two units is active."""
     xa, xb = amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])
@@ -148,6 +149,7 @@ def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, plac
         one.expect("ACTIVE")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("places", [[1, 1]], ids=["one node"])
 def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
     xa = amf.component("a_in_x", 1)
@@ -201,16 +203,19 @@ class TestPrograms:
     def text(self) -> str:
         return WORK
 
+    @pytest.mark.tier("ci")
     @pytest.mark.parametrize("way", ["compiled", "linked"])
     def test_openais_program_gets_a_pointer_to_its_csi_descriptor(self, amf: AmfCluster, way: str) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         program = amf.program(1, "amf_openais", component, way)
         program.expect("1 safCsi=server,safSi=orders,safApp=shop port=5432")
 
+    @pytest.mark.tier("ci")
     def test_no_notification_arrives_after_tracking_stops(self, amf: AmfCluster) -> None:
         program = amf.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
         program.expect("stopped: 0", "again: 1")
 
+    @pytest.mark.tier("ci")
     def test_opensaf_program_finds_the_calls_of_later_versions(self, amf: AmfCluster) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         work = "safCsi=server,safSi=orders,safApp=shop"
@@ -242,6 +247,7 @@ class TestTheManual:
             described = described.replace(name, str(here))
         return textwrap.dedent(described)
 
+    @pytest.mark.tier("ci")
     def test_c_example_is_active_on_one_node_and_standby_on_the_other(self, amf: AmfCluster) -> None:
         outputs = []
 

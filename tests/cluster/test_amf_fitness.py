@@ -86,6 +86,7 @@ def test_address_follows_carrier_and_returns_to_a_recreated_device(pair: Pair) -
     pair.wait_for_address(1)
 
 
+@pytest.mark.tier("ci")
 def test_node_checks_move_a_service_and_changing_checks_restarts_nothing(pair: Pair, tmp_path: Path) -> None:
     text = f"""
         node_check drain {{
@@ -129,6 +130,7 @@ esac
 """
 
 
+@pytest.mark.tier("ci")
 def test_missing_unit_counts_as_stopped(pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "systemctl").write_text(SYSTEMCTL.replace("DIRECTORY", str(tmp_path)))
     (tmp_path / "systemctl").chmod(0o755)

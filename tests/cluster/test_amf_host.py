@@ -19,7 +19,7 @@ from tests.harness.wait import wait_until
 
 __all__ = ["pair"]
 
-pytestmark = pytest.mark.more
+pytestmark = pytest.mark.tier("all")
 
 SYSTEMCTL = """#!/bin/sh
 cd DIRECTORY

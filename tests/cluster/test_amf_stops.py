@@ -80,7 +80,7 @@ def test_node_whose_stop_hangs_is_fenced_while_it_is_a_member(tmp_path: Path) ->
         cluster[2].log.wait_for("db on node2: active", TIMEOUT)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_takeover_waits_for_the_stop_timeout_in_the_metadata(tmp_path: Path) -> None:
     with running(tmp_path, "", "") as cluster:
         assert "Unprotected: db (on node1, node2, node3)" in cluster[1].run([*cluster[1].command(), "-t"])
@@ -90,7 +90,7 @@ def test_takeover_waits_for_the_stop_timeout_in_the_metadata(tmp_path: Path) -> 
         assert (tmp_path / "events").read_text().splitlines() == ["start node1", "stop node1", "start node2"]
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_isolated_node_that_cannot_stop_starves_its_watchdog(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

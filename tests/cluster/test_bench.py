@@ -39,6 +39,7 @@ def member(node: Node, group: str, *, preferred: bool = False) -> Member:
     return started
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("mode", list(Mode))
 def test_all_members_report_the_same_run(mode: Mode, rings: Rings) -> None:
     need("aaa")
@@ -58,6 +59,7 @@ def test_all_members_report_the_same_run(mode: Mode, rings: Rings) -> None:
         each.quit()
 
 
+@pytest.mark.tier("ci")
 def test_run_fails_when_a_member_leaves(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
@@ -76,6 +78,7 @@ def tokens(node: Node) -> int:
     return int(node.run(command).rpartition(" = ")[2])
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
 def test_token_is_held_for_a_client_that_sends_back_to_back(transport: str, rings: Rings) -> None:
     need("aaa")
@@ -109,6 +112,7 @@ def test_cpg_benchmark_and_profile_print_results(rings: Rings, tmp_path: Path) -
     assert "gevent.hub:Hub.run;" in folded.read_text()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("service", ["ckpt", "evt", "evs", "msg"])
 def test_calls_of_ais_services(service: str, rings: Rings) -> None:
     need("aaa")
@@ -125,6 +129,7 @@ def test_calls_of_ais_services(service: str, rings: Rings) -> None:
         assert 0 < result["p50"] <= result["p99"] <= result["longest"]
 
 
+@pytest.mark.tier("ci")
 def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
@@ -142,7 +147,8 @@ def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
     other.wait(TIMEOUT)
 
 
-@pytest.mark.more
+@pytest.mark.executed
+@pytest.mark.tier("all")
 def test_one_round_measures_both_daemons(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Run a small part of `make bench` and write its reports."""
     need("sa")

@@ -16,6 +16,8 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.uptime import machine_up_for
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.executed
+
 JUST_STARTED = 20
 """The faked uptime, in seconds."""
 HOUR = 3600
@@ -32,6 +34,7 @@ def as_just_started(node: Node, monkeypatch: pytest.MonkeyPatch, hostname: str =
     monkeypatch.setattr(node, "command", lambda: command)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp"), "knet"])
 @pytest.mark.parametrize("hostname", ["", "node1"], ids=["by its address", "by its name"])
 def test_daemon_waits_for_its_address_after_boot(
@@ -52,6 +55,7 @@ def test_daemon_waits_for_its_address_after_boot(
     cluster.wait_formed()
 
 
+@pytest.mark.tier("ci")
 def test_missing_address_fails_at_once_long_after_boot(
     new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,6 +99,7 @@ def test_clients_wait_for_the_daemon(new_cluster: NewCluster) -> None:
     assert answers == dict.fromkeys(SERVICES, "connected\n")
 
 
+@pytest.mark.tier("ci")
 def test_systemd_is_notified_after_the_node_has_joined(new_cluster, tmp_path, monkeypatch):
     cluster = new_cluster("aa")
     cluster[1].start()
@@ -109,6 +114,7 @@ def test_systemd_is_notified_after_the_node_has_joined(new_cluster, tmp_path, mo
     assert "members 1 2" in received
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
 def test_starting_node_admits_clients_only_after_it_has_joined(
     new_cluster: NewCluster, transport: str

@@ -13,7 +13,7 @@ from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.scenarios import Group, wait_traffic
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 SECONDS = float(os.environ.get("AISEXEC_CHAOS_SECONDS", "4"))
 SEED = int(os.environ.get("AISEXEC_CHAOS_SEED", "1"))

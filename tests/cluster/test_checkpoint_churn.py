@@ -23,7 +23,7 @@ from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("all"), pytest.mark.alone]
 
 SECONDS = float(os.environ.get("AISEXEC_CHAOS_SECONDS", "5"))
 SEED = int(os.environ.get("AISEXEC_CHAOS_SEED", "1"))
@@ -58,7 +58,6 @@ def contents(node: Node) -> Contents:
 
 
 @pytest.mark.timeout(SECONDS + 180)
-@pytest.mark.more
 def test_no_checkpoint_leaks_and_all_replicas_agree(new_cluster: NewCluster) -> None:
     rng = random.Random(SEED)
     cluster = new_cluster(MIX, Settings(totem={"token": 1000, "token_coefficient": 0}))

@@ -51,6 +51,7 @@ def test_c_library(ring: Cluster, mode: str) -> None:
     assert ring[1].run([compiled("ckpt_client"), mode], timeout=60) == "== end\n"
 
 
+@pytest.mark.tier("ci")
 def test_c_program_survives_a_daemon_restart(ring: Cluster, tmp_path: Path) -> None:
     program = Run(ring[3], tmp_path / "output", "ckpt_client", "orphan")
     program.wait_line("^waiting$")
@@ -161,6 +162,7 @@ def test_waiting_calls_do_not_block_greenlets_or_asyncio_tasks(
     handle.close()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["testckpt", "ckptbench", "ckptbenchth"])
 def test_c_examples(ring: Cluster, name: str, tmp_path: Path) -> None:
     """Each example is compiled with the command in its header comment."""

@@ -14,7 +14,7 @@ from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 STEPS = 50
 """Minimum number of acknowledged steps before the node is killed."""

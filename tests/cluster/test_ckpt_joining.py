@@ -15,7 +15,7 @@ from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 COUNT = 1000
 SIZE = 10_000

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from libais import ckpt, quorum
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
+
+pytestmark = pytest.mark.tier("ci")
 
 TOTEM = {"token": 1000, "token_coefficient": 0}
 PROVIDER = {"provider": "corosync_votequorum"}

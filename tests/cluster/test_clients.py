@@ -13,7 +13,7 @@ from tests.harness.node import Node
 from tests.harness.programs import HistoryProgram
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("all"), pytest.mark.alone, pytest.mark.executed]
 
 CLIENTS = 200
 GROUP_SIZE = 20
@@ -61,7 +61,6 @@ def one_round(node: Node, directory: Path) -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.more
 def test_two_hundred_clients_leave_nothing(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("a")
     cluster.start()

@@ -58,7 +58,7 @@ def marks(cluster: Cluster) -> dict[int, int]:
     return {nodeid: node.log.mark() for nodeid, node in cluster.nodes.items()}
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("transport", ["udpu", "udp"])
 def test_replayed_traffic_changes_nothing(
     transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path
@@ -119,6 +119,7 @@ def test_replayed_traffic_changes_nothing(
         assert not re.search("Traceback|invalid digest", node.log.text())
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
 def test_two_keys_make_two_rings(
     transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path
@@ -179,6 +180,7 @@ def test_sober128_carries_a_ring_and_keeps_out_other_keys(
     cluster[4].log.wait_for("invalid digest", LINE)
 
 
+@pytest.mark.tier("ci")
 def test_encryption_mismatch_is_logged_on_both_sides(new_cluster: NewCluster, keys: list[Path]) -> None:
     """Nodes 1 and 2 encrypt, while node 3 and a corosync node do not. They form two rings."""
     cluster = new_cluster("aaas", secured("udpu", keyfile=keys[0]))

@@ -19,6 +19,8 @@ from tests.harness.node import ROOT, START_TIMEOUT
 from tests.harness.pages import blocks
 from tools.testing import dev_node
 
+pytestmark = pytest.mark.executed
+
 # The capability lets the user read an interpreter and a checkout that are in root's home directory.
 AS_NOBODY = (
     "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=KILL",
@@ -61,6 +63,7 @@ def test_dev_node_runs_without_root_beside_another_daemon(new_cluster: NewCluste
     assert machine.running
 
 
+@pytest.mark.tier("ci")
 def test_a_directory_has_one_daemon_and_keeps_its_state() -> None:
     with dev_node() as node, node.selected():
         before = (node.directory / "aisexec-dev.conf").read_text()
@@ -76,6 +79,7 @@ def test_a_directory_has_one_daemon_and_keeps_its_state() -> None:
     assert not node.directory.parent.exists()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.timeout(300)
 def test_the_manuals_pytest_examples_pass(tmp_path: Path) -> None:
     need("aaa")

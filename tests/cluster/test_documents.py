@@ -10,11 +10,15 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
+
 from libais import linking
 from tests.conftest import NewCluster
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.pages import PAGES, Block, blocks
 from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.tier("ci")
 
 RUN_TIME = 2.0
 """Seconds for which a program that never exits must run without an error, not counting its imports."""

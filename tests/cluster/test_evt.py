@@ -268,6 +268,7 @@ def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
         assert asyncio.run(talk()) == [b"0", b"1", b"2"]
 
 
+@pytest.mark.tier("ci")
 def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem={"token": 400, "token_coefficient": 0}))
     cluster.start()

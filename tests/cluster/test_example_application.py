@@ -16,6 +16,8 @@ from tests.harness.pages import blocks
 from tests.harness.wait import wait_until
 from tools.testing import Cluster, Node, dev_node, why_no_cluster
 
+pytestmark = pytest.mark.tier("ci")
+
 PROGRAM = ROOT / "libais/examples/webapp.py"
 TIMEOUT = 60.0
 POLL = 0.1

@@ -17,7 +17,12 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
+# A node of another test would copy the mount into its namespace and keep the device busy.
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+    pytest.mark.alone,
+]
 
 MEGABYTE = bytes(1_000_000)
 WRITES = 10

@@ -9,9 +9,13 @@ import socket
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.executed
 
 OPEN = """
 from libais import cpg
@@ -42,6 +46,7 @@ def hello(size: int) -> list[str | Path]:
     return [sys.executable, "-c", HELLO, str(size)]
 
 
+@pytest.mark.tier("ci")
 def test_system_v_semaphores_serve_our_own_clients(tmp_path: Path) -> None:
     """`system { ipc_semaphores: sysv }`, for platforms without process-shared POSIX semaphores."""
     with Cluster("a", tmp_path, Settings(system={"ipc_semaphores": "sysv"})) as cluster:
@@ -63,6 +68,7 @@ def test_system_v_semaphores_serve_our_own_clients(tmp_path: Path) -> None:
         wait_until(lambda: not sets & semaphore_sets(), 10, "semaphore sets removed with their clients")
 
 
+@pytest.mark.tier("ci")
 def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> None:
     with Cluster("aaa", tmp_path) as cluster:
         cluster.start()
@@ -76,6 +82,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         cluster.wait_formed()
 
 
+@pytest.mark.tier("ci")
 def test_ring_id_increases_across_a_full_restart(tmp_path: Path) -> None:
     with Cluster("aa", tmp_path) as cluster:
         first = cluster.start()
@@ -85,6 +92,7 @@ def test_ring_id_increases_across_a_full_restart(tmp_path: Path) -> None:
         assert int(second.ring_id.split(".")[1], 16) > int(first.ring_id.split(".")[1], 16)
 
 
+@pytest.mark.tier("ci")
 def test_log_is_reopened_after_rotation(tmp_path: Path) -> None:
     with Cluster("a", tmp_path) as cluster:
         cluster.start()

@@ -16,7 +16,7 @@ from tests.conftest import need
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import processes_with
 
-pytestmark = pytest.mark.more
+pytestmark = pytest.mark.tier("all")
 
 PAUSE = lease_length(1.0, 1.2) + 2 * STOPPING
 

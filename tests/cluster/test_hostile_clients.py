@@ -16,6 +16,8 @@ from tests.harness.programs import HistoryProgram
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.executed
+
 MIX = "a"
 TIMEOUT = 60.0
 SENT_BEFORE = 5
@@ -47,6 +49,7 @@ def start_act(node: Node, name: str, argument: str = "") -> subprocess.Popen[str
     )
 
 
+@pytest.mark.tier("ci", after=2)
 @pytest.mark.parametrize("name", QUIET)
 def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) -> None:
     need(MIX)
@@ -78,6 +81,7 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     bystander.quit()
 
 
+@pytest.mark.tier("ci")
 def test_client_that_never_reads_is_disconnected(rings: Rings, tmp_path: Path) -> None:
     """Other clients continue, and the memory of the full queue is reused."""
     need(MIX)

@@ -14,7 +14,7 @@ from tests.harness.config_file import Settings
 from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
 
 PORT = 5405
 ROUNDS = 4

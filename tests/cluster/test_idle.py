@@ -16,7 +16,7 @@ from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
 from tools.bench.executives import cpu_seconds
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
 
 WINDOW = 5.0
 """The measurement period, in seconds. One per cent of it is five ticks of the kernel's accounting."""

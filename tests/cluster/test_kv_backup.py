@@ -69,7 +69,7 @@ def test_restore_on_one_node(tmp_path, monkeypatch):
         check_restores([node], tmp_path, monkeypatch)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.timeout(300)
 def test_restore_on_three_nodes(tmp_path, monkeypatch):
     if reason := why_no_cluster():

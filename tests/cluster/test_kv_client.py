@@ -328,7 +328,7 @@ def test_connecting_does_not_import_the_store():
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stdout == "[]\n"
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.timeout(300)
 def test_a_watch_and_a_lease_outlast_a_restart_and_a_partition_of_their_node():
     if reason := why_no_cluster():

@@ -16,6 +16,8 @@ from tests.harness.kv_clients import RandomClient
 from tests.harness.node import TIMEOUT
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 SECONDS = float(os.environ.get("AISEXEC_CHAOS_SECONDS", "0"))
 """Faults go on for this long, and until each kind has occurred."""
 SEED = int(os.environ.get("AISEXEC_CHAOS_SEED", "1"))
@@ -51,7 +53,6 @@ def inject(cluster, clients, kind, victim):
         end()
 
 
-@pytest.mark.more
 @pytest.mark.timeout(SECONDS + 240)
 def test_history_under_kills_pauses_and_partitions_is_linearizable(new_cluster):
     draw, cluster, faults = random.Random(SEED), new_cluster("aaa", Settings(totem=dict(TOTEM))), Counter()

@@ -240,6 +240,7 @@ def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewClust
             three.exclusive("disk", timeout=0)
 
 
+@pytest.mark.tier("ci")
 def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
     slow = cluster[3].configuration
@@ -256,6 +257,7 @@ def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_c
         assert lock.lost
 
 
+@pytest.mark.tier("ci")
 def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum={**PROVIDER, "two_node": 1}))
     cluster.start()
@@ -326,6 +328,7 @@ def test_missing_program_is_reported_even_if_the_lock_is_held(ring: Cluster, tmp
             assert run_and_read(ring[1], "--no-wait", "lacks", "--", program)[0] == status
 
 
+@pytest.mark.tier("ci")
 def test_first_node_to_arrive_runs_the_next_minutes_job(
     ring: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -374,6 +377,7 @@ def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Clu
     job.communicate()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("how", ["pause", "stop"])
 def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
     """The holder's daemon either hangs without reporting the loss, or shuts down cleanly."""
@@ -392,6 +396,7 @@ def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewC
         cluster[1].resume()
 
 
+@pytest.mark.tier("ci")
 def test_command_survives_a_pause_of_its_wrapper(ring: Cluster) -> None:
     job = run(ring[1], "run", "z", "--", "sh", "-c", f"echo; sleep {LEASE + 1.5}")
     job.stdout.readline()

@@ -22,7 +22,7 @@ from tests.harness.node import Node
 from tests.harness.overload import Greedy, Latency, Probe, counters
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
 
 MB = 1024 * 1024
 TIMEOUT = 60.0
@@ -177,7 +177,7 @@ with cpg.Handle(retry_for=60) as handle:
 """
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_thousands_of_groups(ring: Cluster, node: Node) -> None:
     """After a partition heals, all nodes know all groups again from join lists with thousands of entries."""
     probe = Probe(node, "quiet")

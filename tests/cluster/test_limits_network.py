@@ -23,7 +23,7 @@ from tests.harness.node import Node
 from tests.harness.overload import Flood, Latency, Probe, counters
 from tests.harness.rings import Rings
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
 
 MB = 1024 * 1024
 RATES = (25_000, 12_500)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import Node
@@ -76,6 +78,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     assert "all at once: this node may be isolated" in line
 
 
+@pytest.mark.tier("ci")
 def test_a_storm_of_retransmits_is_one_line(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aaa", Settings())
     cluster.start()

@@ -13,6 +13,8 @@ from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 HOLE = 1400
 """The longest IP packet that the path passes, in bytes. The interfaces' MTU is 1500."""
 

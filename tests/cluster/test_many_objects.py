@@ -10,7 +10,7 @@ import pytest
 from tests.conftest import NewCluster
 from tests.harness import process
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
 
 MB = 1024 * 1024
 SLOWER = 3
@@ -21,7 +21,7 @@ SLOWER = 3
     ("what", "memory"),
     [
         pytest.param(["keys", "30000"], 12 * MB, id="keys"),
-        pytest.param(["keys", "120000"], 40 * MB, id="more keys", marks=pytest.mark.more),
+        pytest.param(["keys", "120000"], 40 * MB, id="more keys", marks=pytest.mark.tier("all")),
         pytest.param(["buffers", "2000", "10000"], 4 * MB, id="buffers"),
     ],
 )

@@ -301,6 +301,7 @@ def test_command_lists_shows_purges_and_unlinks(ring: Cluster, handles: list[msg
     assert (gone.returncode, gone.stderr) == (1, "aisexec-msg: there is no queue 'orders'\n")
 
 
+@pytest.mark.tier("ci")
 def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> None:
     """The messages read just before the crash may be redelivered, ahead of all others."""
     cluster = new_cluster("aaa", FAST)
@@ -323,6 +324,7 @@ def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> No
         assert len(read) - 100 < rest[0] <= len(read)
 
 
+@pytest.mark.tier("ci")
 def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster.start()
@@ -349,6 +351,7 @@ def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluste
             assert mine == list(range(sender.sent))
 
 
+@pytest.mark.tier("ci")
 def test_empty_node_with_the_lowest_id_receives_the_queues(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster[2].start()

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import encryption, section
@@ -48,6 +50,7 @@ def test_ipv6_nodes_find_each_other_by_multicast(new_cluster: NewCluster) -> Non
     first.log.wait_for("Node 2 at fd00:77::2 left the ring", TIMEOUT)
 
 
+@pytest.mark.tier("ci")
 def test_udpu_members_take_a_lock_only_after_confirm_off(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aaa")
     members = "".join(section("member", {"memberaddr": node.host.address}) for node in cluster.nodes.values())

@@ -14,7 +14,7 @@ from tests.harness.programs import HistoryProgram, compiled
 from tests.harness.scenarios import TRAFFIC_TIMEOUT, Group, assert_same_sequence, wait_traffic
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 PROGRAMS = 3
 MESSAGES = 3000

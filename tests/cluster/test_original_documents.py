@@ -21,6 +21,8 @@ from tests.harness.node import ROOT, TIMEOUT
 from tests.harness.wait import wait_until
 from tools.lab import Network
 
+pytestmark = pytest.mark.tier("ci")
+
 EXAMPLES = ROOT / "libais" / "examples"
 USERS = {"ais": 501, "alice": 502, "bob": 503}
 RING = re.compile(r"Membership change complete: ring (\S+) of nodes ([\d ]+)")

@@ -15,7 +15,7 @@ RINGS = [("aaa", "udpu", ("total_order", "cut_and_heal-first")), ("aaa", "udp", 
 """Other tests of `make test` cover nodes that are killed."""
 
 
-@pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS))
+@pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS, "cut_and_heal-first"))
 def test_ring_survives_scenario(
     mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path
 ) -> None:

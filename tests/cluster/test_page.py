@@ -19,7 +19,7 @@ from tests.harness.config_file import Settings
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
-pytestmark = [pytest.mark.alone, pytest.mark.more]
+pytestmark = [pytest.mark.alone, pytest.mark.tier("all")]
 
 URL = "http://127.0.0.1:9674/"
 SOON = 2.0

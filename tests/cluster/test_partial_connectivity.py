@@ -31,7 +31,7 @@ def test_one_way_link_is_logged_and_the_ring_stays_stable(new_cluster: NewCluste
     cluster[2].log.wait_for("All nodes can reach each other again: 1 2 3", LOG_TIMEOUT)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_stock_nodes_are_not_kept_from_merging(new_cluster: NewCluster) -> None:
     """corosync nodes keep disturbing the ring during the fault. All nodes merge once the link works."""
     cluster = new_cluster("sas", Settings("udpu", TOTEM))

@@ -15,6 +15,8 @@ from tests.harness.node import ROOT
 from tests.harness.pages import blocks
 from tools.lab import Host, Network
 
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
+
 TUTORIAL = ROOT / "docs" / "programming" / "tutorial.md"
 
 TIMEOUT = 240.0

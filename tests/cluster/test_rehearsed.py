@@ -19,6 +19,8 @@ from tests.cluster.test_amf import PORT, VIRTUAL, WebCluster
 from tests.conftest import need, variant
 from tests.harness.answers import longest_outage
 
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
+
 PROGRAM = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'slow_server.py'}"
 START = 2.0
 """The program's start-up time, in seconds."""

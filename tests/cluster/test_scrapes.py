@@ -12,7 +12,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.overload import Greedy, Probe
 
-pytestmark = [pytest.mark.alone, pytest.mark.more, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.alone, pytest.mark.tier("all"), pytest.mark.timeout(300), pytest.mark.executed]
 
 CLIENTS, GROUPS = 1000, 5000
 RING_SIZE = 16384

@@ -151,7 +151,7 @@ def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(
     assert alpha.file("amf.conf.previous") == changed
 
 
-@pytest.mark.matrix
+@pytest.mark.tier("all")
 def test_cluster_grows_from_one_node_to_three_and_shrinks_again_while_the_service_runs(
     lab: tuple[list[Server], Observer], tmp_path: Path
 ) -> None:

@@ -15,6 +15,8 @@ from tests.harness.config_file import Settings
 from tests.harness.node import TIMEOUT
 from tests.harness.wait import wait_until
 
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
+
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small tmpfs")
 def test_services_run_on_a_node_that_starts_with_a_full_disk(new_cluster: NewCluster, tmp_path: Path) -> None:

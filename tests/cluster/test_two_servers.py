@@ -67,13 +67,14 @@ def amf(node: Node, *words: str) -> None:
     assert node.run([sys.executable, "-m", "tools.amf.command", *words]) == ""
 
 
+@pytest.mark.tier("ci")
 def test_service_keeps_running_when_the_idle_node_dies(pair: WebCluster, tmp_path: Path) -> None:
     run_locked(pair.cluster[1], "job", tmp_path / "job")
     pair.lose_power(2)
     assert_keeps_running(pair, tmp_path / "job")
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_service_keeps_running_when_the_idle_node_is_unplugged(pair: WebCluster, tmp_path: Path) -> None:
     run_locked(pair.cluster[1], "job", tmp_path / "job")
     pair.cluster.network.unplug(2)
@@ -83,7 +84,7 @@ def test_service_keeps_running_when_the_idle_node_is_unplugged(pair: WebCluster,
     assert_keeps_running(pair, tmp_path / "job")
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_failover_without_fencing_waits_for_the_operator(pair: WebCluster) -> None:
     """The surviving node cannot tell a dead peer from a broken link."""
     pair.lose_power(1)

@@ -26,6 +26,8 @@ from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python
 from tests.harness.released import BUILD_TIMEOUT, FIRST, released
 from tests.harness.wait import wait_until
 
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
+
 ACTIVE = Path(__file__).parents[1] / "harness" / "active.py"
 MESSAGES = 10
 """The number of CPG messages that each node sends."""

@@ -146,6 +146,7 @@ async def _check_asyncio(handle: msg.Handle, node: Node) -> None:
     node.wait()
 
 
+@pytest.mark.tier("ci")
 def test_jobs_survive_a_partition_and_the_death_of_all_nodes(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", SETTINGS)
     cluster.start()

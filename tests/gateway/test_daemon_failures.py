@@ -53,7 +53,7 @@ def test_watch_leaves_its_connection_open_like_etcd(node, url):
         assert connection.sock is sock
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_hung_daemon_ends_watches(node, url):
     with closing(JsonClient(url)) as client:
         watch = client.watch(WATCH)
@@ -66,7 +66,7 @@ def test_hung_daemon_ends_watches(node, url):
         wait_healthy(client)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_idle_watch_is_told_of_progress(url):
     with closing(JsonClient(url)) as client:
         wait_healthy(client)

@@ -114,6 +114,7 @@ def compare_watches(watched, last):
         assert outcome == expected, requests
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_random_calls_get_the_answers_of_etcd(url, etcd_url, kind, seed):
@@ -137,6 +138,7 @@ def test_random_calls_get_the_answers_of_etcd(url, etcd_url, kind, seed):
                 pair.call(*calls.call())
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
 def test_watch_of_a_compacted_revision_is_cancelled_as_in_etcd(url, etcd_url, kind):
     with ExitStack() as cleanup:

@@ -15,6 +15,8 @@ from tests.harness.inside import inside
 from tests.harness.wait import wait_until
 from tools.aisctl.main import main as aisctl
 
+pytestmark = pytest.mark.tier("ci")
+
 KEY = {"key": b64(b"counter")}
 NO_LEADER = "etcdserver: no leader"
 TIMED_OUT = "etcdserver: request timed out"
@@ -81,7 +83,6 @@ def gateways(cluster, tmp_path, monkeypatch):
     assert "Traceback" not in path.read_text(), path.read_text()
 
 
-@pytest.mark.more
 @pytest.mark.timeout(300)
 def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
     expected = {f"node{nodeid}": [url_of(node)] for nodeid, node in cluster.nodes.items()}

@@ -16,7 +16,7 @@ from aisexec.host.programs import AdoptedProcess
 from aisexec_guard.executives import find_guard
 from aisexec_guard.groups import own_cgroup, remove_cgroup
 from aisexec_ipc.blackbox import ring_path
-from tests.harness import next_corosync, process
+from tests.harness import forking, next_corosync, process
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.log_file import LogFile, Membership
 from tests.harness.needs import MAIN_VARIABLE
@@ -99,8 +99,11 @@ class Node(ABC):
         """Start the daemon without waiting."""
         assert not self.running, f"{self} is already running"
         self.started_at = self.log.mark()
-        self._process = subprocess.Popen(
-            self.host.enter(self.command(), run=self.run_dir),
+        self._process = forking.start(
+            self.host,
+            self.command(),
+            run=self.run_dir,
+            nodeid=self.nodeid,
             cwd=self.root,
             env={**os.environ, "COROSYNC_MAIN_CONFIG_FILE": str(self.configuration)},
             stdin=subprocess.DEVNULL,
@@ -163,8 +166,9 @@ class Node(ABC):
         stderr: int | IO[str] | None = None,
     ) -> subprocess.Popen[str]:
         """Start a program on this host. It is killed at the end of the test at the latest."""
-        program = subprocess.Popen(
-            self.host.enter([str(argument) for argument in arguments]),
+        program = forking.start(
+            self.host,
+            [str(argument) for argument in arguments],
             cwd=ROOT,
             text=True,
             bufsize=1,

@@ -320,8 +320,12 @@ FULL_SPEED = ("total_order", "lossy_node")
 """These scenarios send without pauses, which would disturb tests that run in parallel."""
 
 
-def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.ParameterSet]:
-    """Return (mix, transport, scenario) parameters. Scenarios not named for a ring need --all."""
+def on(rings: Iterable[tuple[str, str, Collection[str]]], in_test: str) -> list[pytest.ParameterSet]:
+    """Return (mix, transport, scenario) parameters.
+
+    The scenarios that are named for a ring have the tier `ci`, and the others `all`. The scenario `in_test`
+    of the first ring has the tier `test`.
+    """
     return [
         pytest.param(
             mix,
@@ -329,11 +333,15 @@ def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.Paramet
             scenario,
             id=f"{mix}-{transport}-{scenario.name}",
             marks=[
-                *([] if scenario.name in names else [pytest.mark.more]),
+                pytest.mark.tier(
+                    "test"
+                    if (ring, scenario.name) == (0, in_test)
+                    else ("ci" if scenario.name in names else "all")
+                ),
                 *([pytest.mark.alone] if scenario.name.startswith(FULL_SPEED) else []),
             ],
         )
-        for mix, transport, names in rings
+        for ring, (mix, transport, names) in enumerate(rings)
         for scenario in SCENARIOS
     ]
 

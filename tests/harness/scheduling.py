@@ -22,9 +22,11 @@ SIMULATED = (
 )
 """These tests do not depend on the real clock, so they can run at the lowest priority beside any other."""
 
-MOUNTS_ON_THE_HOST = ("tests/cluster/test_full_disk.py",)
-"""These tests count as marked `alone`. A node that another worker started meanwhile would copy the mount into
-its own namespace and keep the device busy."""
+DROP_IN = "tests/drop_in/"
+"""These tests count as marked `alone`, because they share the Debian machines and packages that they build."""
+
+DROP_IN_TIMEOUT = 300
+"""The timeout of a drop-in test that has none of its own, in seconds."""
 
 SPARE_TIME_TIMEOUT = 1200
 """The timeout of a simulated test, in seconds. It is long because the test may get little CPU time."""
@@ -40,12 +42,14 @@ def arrange(items):
     """
     items.sort(key=lambda item: 2 if is_simulated(item) else is_alone(item))
     for item in items:
+        if item.nodeid.startswith(DROP_IN) and not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(DROP_IN_TIMEOUT))
         if not item.nodeid.startswith("tests/sim/"):  # Ungrouped, so that the workers finish together.
             item.add_marker(pytest.mark.xdist_group("alone" if is_alone(item) else str(item.path)))
 
 
 def is_alone(item):
-    return item.get_closest_marker("alone") is not None or item.nodeid.startswith(MOUNTS_ON_THE_HOST)
+    return item.get_closest_marker("alone") is not None or item.nodeid.startswith(DROP_IN)
 
 
 def is_simulated(item):

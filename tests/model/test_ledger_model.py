@@ -25,11 +25,11 @@ pytestmark = [
 
 
 def in_ci(options):
-    return pytest.param(options)
+    return pytest.param(options, marks=pytest.mark.tier("ci"))
 
 
 def outside_ci(options):
-    return pytest.param(options, marks=pytest.mark.more)
+    return pytest.param(options, marks=pytest.mark.tier("all"))
 
 
 CORRECT = [
@@ -119,13 +119,13 @@ def test_merges_and_reports_keep_one_holder(options, tmp_path):
     assert not re.search("Search not completed|depth too small|out of memory", report)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("rule", rules_of(TABLES))
 def test_removing_a_rule_for_tables_gives_two_holders(rule, tmp_path):
     assert "assertion violated" in verify(f"RINGS=3 LONG=5 LOWERED WITHOUT={rule}", tmp_path, TABLES)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("options", ["", "PAIR", *(f"WITHOUT={rule}" for rule in rules_of(SPLIT))])
 def test_split_keeps_one_holder_only_with_all_its_rules(options, tmp_path):
     report = verify(options, tmp_path, SPLIT)
@@ -138,13 +138,13 @@ def test_file_is_as_safe_as_an_atomic_write_only_with_all_its_rules(options, tmp
     assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, DISK)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("options", ["", *(f"WITHOUT={rule}" for rule in rules_of(REVERTED))])
 def test_lease_is_awaited_after_a_rollback_only_with_all_its_rules(options, tmp_path):
     assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, REVERTED)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_one_partition_acts_with_last_man_standing(tmp_path):
     report = verify("RINGS=4 FAULTS=1", tmp_path, SUCCESSION)
     assert "errors: 0" in report
@@ -152,7 +152,7 @@ def test_one_partition_acts_with_last_man_standing(tmp_path):
     assert "assertion violated" in verify("RINGS=3 FAULTS=0 WITHOUT=SUCCESSION", tmp_path, SUCCESSION)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_one_partition_acts_after_an_operator_has_lowered_the_quorum(tmp_path):
     report = verify("BY_HAND RINGS=3 FAULTS=1", tmp_path, SUCCESSION)
     assert "errors: 0" in report
@@ -160,7 +160,7 @@ def test_one_partition_acts_after_an_operator_has_lowered_the_quorum(tmp_path):
     assert "assertion violated" in verify("BY_HAND RINGS=3 FAULTS=0 WITHOUT=LOWERED", tmp_path, SUCCESSION)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("first", "second"),
     [*permutations(["PLAIN", "GROWN", "WEIGHTED", "STANDING"], 2), *permutations(["GROWN", "DEVICE"])],
@@ -175,14 +175,14 @@ def test_one_partition_acts_while_the_voters_change(first, second, tmp_path):
 TIE_BREAKERS = "RINGS=3 CHANGES=2 FIRST=TIE_0 SECOND=TIE_3"
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_one_partition_acts_while_the_tie_breaker_changes(tmp_path):
     report = verify(TIE_BREAKERS, tmp_path, VOTERS)
     assert "errors: 0" in report
     assert not re.search("Search not completed|depth too small|out of memory", report)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("rule", rules_of(VOTERS))
 def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
     device = "RINGS=3 CHANGES=2 FIRST=DEVICE SECOND=GROWN"
@@ -192,7 +192,7 @@ def test_removing_a_rule_for_voters_lets_two_partitions_act(rule, tmp_path):
     assert "assertion violated" in verify(options, tmp_path, VOTERS)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_no_committed_change_is_lost_while_the_votes_change(tmp_path):
     report = verify("RINGS=2 CHANGES=3", tmp_path, VIEWS)
     assert "errors: 0" in report
@@ -201,7 +201,7 @@ def test_no_committed_change_is_lost_while_the_votes_change(tmp_path):
         assert "assertion violated" in verify(f"RINGS=2 CHANGES=3 WITHOUT={rule}", tmp_path, VIEWS)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_no_acknowledged_change_is_lost_while_a_node_catches_up(tmp_path):
     report = verify("RINGS=4", tmp_path, CATCHUP)
     assert "errors: 0" in report

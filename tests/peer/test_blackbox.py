@@ -26,6 +26,7 @@ def texts(node: Node, *options: str) -> list[str]:
     return [record["text"] for record in json.loads(output[output.index("{") :])["records"]]
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("mix", ["s", "a"])
 def test_blackbox_dumps_a_running_daemon(mix: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(mix)
@@ -49,6 +50,7 @@ def test_blackbox_dumps_a_running_daemon(mix: str, new_cluster: NewCluster) -> N
     assert f"{KEY} (str) = please" in node.run(["corosync-cmapctl", "-g", KEY])
 
 
+@pytest.mark.tier("ci")
 def test_restarted_daemon_saves_the_flight_data_of_a_dead_one(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()

@@ -11,6 +11,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.conformance import PROGRAM_TIMEOUT, calls_left_out, in_parallel
 from tests.harness.programs import compiled
 
+pytestmark = pytest.mark.tier("ci")
+
 PROGRAM = "cfg_conformance"
 
 

@@ -11,6 +11,8 @@ from tests.conftest import NewCluster, need
 from tests.harness.cluster import Cluster
 from tests.harness.conformance import Run, calls_left_out, in_parallel
 
+pytestmark = pytest.mark.tier("ci")
+
 
 @pytest.mark.parametrize("library", ["cmap", "sam"])
 def test_program_calls_every_function_of_the_header(library: str) -> None:

@@ -17,9 +17,12 @@ from aisexec.config import check_report, effective, load, this_machine
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("corosync") is None, reason="corosync is not installed (apt install corosync)"
-)
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(
+        shutil.which("corosync") is None, reason="corosync is not installed (apt install corosync)"
+    ),
+]
 
 
 class Case(NamedTuple):

@@ -13,6 +13,8 @@ from tests.harness.inside import inside
 from tests.harness.node import ROOT, TIMEOUT, MainNode
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 OURS, MAIN = 1, 2
 
 

@@ -31,6 +31,7 @@ def test_single_node_matches_corosync(new_cluster: NewCluster, tmp_path: Path) -
     assert with_libais == stock
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("mix", ["aa", "sa", "as"])
 def test_two_nodes_match_corosync(mix: str, new_cluster: NewCluster, tmp_path: Path) -> None:
     def run(cluster: Cluster) -> tuple[list[str], list[str]]:

@@ -12,6 +12,8 @@ from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
 
+pytestmark = pytest.mark.tier("all")
+
 TOKEN, CONSENSUS = 4.0, 4.8
 STOCK, VICTIM = 3, 4
 
@@ -29,7 +31,6 @@ def agreement_time(cluster: Cluster, survivors: tuple[int, ...]) -> float:
     return float(found[1])
 
 
-@pytest.mark.more
 @pytest.mark.alone
 def test_consensus_timeout_is_skipped_once_corosync_has_left(new_cluster: NewCluster, tmp_path: Path) -> None:
     totem = {"token": round(1000 * TOKEN), "token_coefficient": 0, **encryption(tmp_path)}

@@ -11,7 +11,7 @@ from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.scenarios import Group, wait_traffic
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 TOKEN = 3.0 + 0.65
 """The default token timeout of three nodes, in seconds: 3000 ms plus a token_coefficient of 650 ms."""
@@ -49,7 +49,6 @@ class Failover:
         )
 
 
-@pytest.mark.more
 @pytest.mark.parametrize("victim", [1, 3])
 def test_failover_takes_as_long_as_stock(victim: int, new_cluster: NewCluster, tmp_path: Path) -> None:
     stock, ours = (Failover(mix, new_cluster, tmp_path) for mix in ("sss", "aaa"))

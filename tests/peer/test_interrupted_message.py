@@ -10,7 +10,7 @@ import pytest
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("all"), pytest.mark.alone]
 
 COUNT = 150
 SIZE = 900_000
@@ -52,7 +52,6 @@ with cpg.Handle() as handle:
 """
 
 
-@pytest.mark.more
 @pytest.mark.parametrize("transport", ["udpu", "udp"])
 def test_message_interrupted_by_a_joining_node_arrives_intact(tmp_path: Path, transport: str) -> None:
     with Cluster("ass", tmp_path, Settings(transport=transport)) as cluster:

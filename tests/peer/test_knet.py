@@ -49,6 +49,7 @@ def knet(directory: Path, links: int = 1, **totem: object) -> Settings:
     return Settings(transport="knet", links=links, totem={"token": 1000, **encryption(directory), **totem})
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("mix", "mode"), [("ssa", "passive"), variant("aas", "active"), variant("ssa", "rr")]
 )
@@ -107,6 +108,7 @@ def wait_link(cluster: Cluster, link: int, state: str) -> None:
             wait_until(agrees, PING_BACKOFF, f"node {nodeid}: node {other}, link {link} {state}")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("mix", ["sa", variant("aa")])
 def test_long_messages_arrive_when_the_path_drops_long_packets(
     mix: str, new_cluster: NewCluster, tmp_path: Path
@@ -128,6 +130,7 @@ def test_long_messages_arrive_when_the_path_drops_long_packets(
 REFUSAL = "table inet refusal { chain input { type filter hook input priority 0; iifname eth0 reject; }; }"
 
 
+@pytest.mark.tier("ci")
 def test_icmp_unreachable_takes_a_link_down_at_once(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -140,7 +143,7 @@ def test_icmp_unreachable_takes_a_link_down_at_once(
     assert cluster.wait_formed() == ring
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_an_interface_is_taken_down_and_comes_back(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("ssa", knet(tmp_path, links=2))
     ring = cluster.start()
@@ -162,7 +165,7 @@ def test_an_interface_is_taken_down_and_comes_back(new_cluster: NewCluster, tmp_
     assert cluster.wait_formed() == ring
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_eight_links_of_both_families(new_cluster: NewCluster, tmp_path: Path) -> None:
     """The last link, which uses IPv6, is enough to keep the ring."""
     cluster = new_cluster("sa", knet(tmp_path, links=8))
@@ -189,6 +192,7 @@ MOVING = re.compile(r"(\((?:u32|u64)\) = )\d+")
 NODES = re.compile(r"(node|nodeid: +|node ID |10\.77\.\d\.)(\d)")
 
 
+@pytest.mark.tier("ci")
 def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -238,6 +242,7 @@ def test_total_order_with_each_cipher_and_hash(
     scenarios.total_order(cluster, tmp_path)
 
 
+@pytest.mark.tier("ci")
 def test_pycryptodome_shares_a_ring_with_corosync_and_libcrypto(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -250,6 +255,7 @@ def test_pycryptodome_shares_a_ring_with_corosync_and_libcrypto(
     assert "pycryptodome" not in cluster[3].log.text()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     "model", ["zlib", *map(variant, ("lz4", "lz4hc", "lzo2", "zstd", "lzma", "bzip2"))]
 )
@@ -271,6 +277,7 @@ def test_compressed_frames_are_read_on_both_sides(
         assert int(node.run(["corosync-cmapctl", "-m", "stats", "-g", key]).split()[-1]) > 0
 
 
+@pytest.mark.tier("ci")
 def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path: Path) -> None:
     """Each node initiates one key change. Then the cipher changes.
 
@@ -311,7 +318,8 @@ def check_change(cluster: Cluster, group: Group, nodeid: int, cipher: str) -> No
     assert max(later - earlier for earlier, later in itertools.pairwise(times)) < SILENCE
 
 
-@pytest.mark.more
+@pytest.mark.executed
+@pytest.mark.tier("all")
 def test_an_old_key_is_nowhere_in_memory(new_cluster: NewCluster, tmp_path: Path) -> None:
     """This is a regression test for libknet's CVE-2026-15811."""
     cluster = new_cluster("aa", knet(tmp_path))
@@ -340,6 +348,7 @@ def memory_holds(pid: int, secret: bytes) -> bool:
     return False
 
 
+@pytest.mark.tier("ci")
 def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Path) -> None:
     """corosync drops sealed pings until it encrypts too, so its ping timeout must outlast our reload."""
     cluster = new_cluster("ssa", Settings(transport="knet", totem={"token": 3000}))
@@ -373,6 +382,7 @@ def reload(cluster: Cluster, nodeid: int) -> None:
     assert "Done" in cluster[nodeid].run(["corosync-cfgtool", "-R"])
 
 
+@pytest.mark.tier("ci")
 def test_a_link_is_added_and_the_old_one_removed(new_cluster: NewCluster, tmp_path: Path) -> None:
     need("ssa")
     cluster = new_cluster("ssa", knet(tmp_path, links=2))
@@ -414,6 +424,7 @@ def reload_by_our_tool(cluster: Cluster, nodeid: int) -> tuple[int, str]:
     return program.returncode, output
 
 
+@pytest.mark.tier("ci")
 def test_reload_reports_a_link_that_cannot_be_opened(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -447,6 +458,7 @@ default_properties = fips=yes
 """With this configuration and no FIPS module, libcrypto refuses every algorithm."""
 
 
+@pytest.mark.tier("ci")
 def test_algorithm_refused_by_libcrypto_is_a_configuration_error(
     new_cluster: NewCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -151,6 +151,7 @@ def test_final_failure_stays_in_cmap(node: Node, tmp_path: Path, end: str) -> No
     program.close()
 
 
+@pytest.mark.tier("ci")
 def test_supervision_follows_quorum_and_survives_a_daemon_restart(
     kind: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:

@@ -15,9 +15,12 @@ import pytest
 from aisexec.config.model import Destinations, Logging
 from aisexec.diagnostics.log import DEBUG, CallSite, Logger
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("corosync") is None, reason="corosync is not installed (apt install corosync)"
-)
+pytestmark = [
+    pytest.mark.tier("ci"),
+    pytest.mark.skipif(
+        shutil.which("corosync") is None, reason="corosync is not installed (apt install corosync)"
+    ),
+]
 
 TEXT = "totemip_parse: IPv4 address of 127.0.0.1 resolved as 127.0.0.1"
 

@@ -28,7 +28,7 @@ RINGS = [
 ]
 
 
-@pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS))
+@pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS, "kill_and_restart-last"))
 def test_ring_survives_scenario(
     mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path
 ) -> None:

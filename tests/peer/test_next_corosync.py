@@ -16,7 +16,7 @@ from tests.harness.config_file import Settings, encryption
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.alone
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
 
 @pytest.mark.parametrize("mix", ["na", "nsa", "nna"])

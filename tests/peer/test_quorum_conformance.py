@@ -14,6 +14,8 @@ from tests.harness.conformance import HEADERS, PROGRAM_TIMEOUT, Run, calls_left_
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 QUORUM, VOTEQUORUM = "quorum_conformance", "votequorum_conformance"
 READY = "ready to provide service"
 WITH_DEVICE = Settings(device={"model": "net", "votes": 2, "timeout": 700, "sync_timeout": 700})
@@ -66,7 +68,7 @@ def by_connection(views: list[str]) -> list[str]:
     return sorted(views, key=lambda line: line.startswith("  model 0"))
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_two_nodes_match_corosync(new_cluster: NewCluster, tmp_path: Path) -> None:
     """Vote changes reach both nodes, and clients are notified when a node dies, rejoins and leaves."""
     transcripts = []

@@ -58,6 +58,7 @@ def wait_log(node: Node, text: str) -> None:
 TOKEN = "runtime.config.totem.token"
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("mix", "asked"), [("aa", 1), variant("as", 1), ("as", 2)])
 def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewCluster) -> None:
     cluster = new_cluster(mix)
@@ -76,6 +77,7 @@ def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewClus
     wait_log(cluster[1], "token timed out (700ms), waiting 840ms for consensus")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("mix", "broken"), [("aaa", 1), variant("aaa", 3), variant("saa", 2), variant("saa", 3)]
 )
@@ -105,6 +107,7 @@ def test_one_invalid_file_prevents_the_reload_on_all_nodes(
         wait_value(node, TOKEN, "1350")
 
 
+@pytest.mark.tier("ci")
 def test_invalid_file_affects_only_its_node_when_corosync_initiates(new_cluster: NewCluster) -> None:
     cluster = new_cluster("sa")
     cluster.start()
@@ -125,6 +128,7 @@ def wait_expected_votes(node: Node, votes: int) -> None:
 NODE_3 = 'node {{\n    nodeid: 3\n    name: node3\n    ring0_addr: {}\n}}\n'
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("mix", "transport"),
     [variant("aaa", "udpu"), variant("asa", "udpu"), variant("aas", "udpu"), ("aas", "udp")],
@@ -133,6 +137,7 @@ def test_node_is_added_and_removed(mix: str, transport: str, new_cluster: NewClu
     add_and_take_away(new_cluster(mix, Settings(transport=transport)))
 
 
+@pytest.mark.tier("ci")
 def test_a_node_is_added_to_an_encrypted_ring(new_cluster: NewCluster, tmp_path: Path) -> None:
     key = tmp_path / "authkey"
     key.touch(0o400)
@@ -167,6 +172,7 @@ def add_and_take_away(cluster: Cluster) -> None:
     assert "nodeid: 3" not in cluster[1].run(["corosync-cfgtool", "-s"])
 
 
+@pytest.mark.tier("ci")
 def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa")
     cluster.start()
@@ -178,6 +184,7 @@ def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     wait_log(cluster[1], "node 2 has another address, 10.77.0.99")
 
 
+@pytest.mark.tier("ci")
 def test_reload_changes_logging_and_uidgid(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     node = cluster[1]
@@ -202,6 +209,7 @@ def test_reload_changes_logging_and_uidgid(new_cluster: NewCluster) -> None:
     assert "error" in program.communicate(timeout=TIMEOUT)[0]
 
 
+@pytest.mark.tier("ci")
 def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
     transcripts = []
     for mix in "sa":
@@ -223,6 +231,7 @@ def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
     assert transcripts[0] == transcripts[1]
 
 
+@pytest.mark.tier("ci")
 def test_unwritable_log_file_fails_the_reload(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()

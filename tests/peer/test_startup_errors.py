@@ -16,6 +16,8 @@ from tests.conftest import NewCluster
 from tests.harness.node import Node
 from tests.harness.uptime import machine_up_for
 
+pytestmark = pytest.mark.executed
+
 HOUR = 3600
 """The faked uptime, in seconds. On a machine that has just booted, the daemon would wait for the network."""
 
@@ -141,6 +143,7 @@ def end_of(node: Node) -> tuple[int, list[str]]:
     return process.returncode, (process.stderr + process.stdout).splitlines()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.inject.__name__)
 def test_exit_status_matches_corosync_and_the_reason_is_logged_once(
     case: Case, new_cluster: NewCluster
@@ -168,6 +171,7 @@ def test_all_errors_of_a_file_at_once(new_cluster: NewCluster) -> None:
         assert len(found) == 1, "\n".join(lines)
 
 
+@pytest.mark.tier("ci")
 def test_second_daemon_on_a_node_is_refused(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()
@@ -178,6 +182,7 @@ def test_second_daemon_on_a_node_is_refused(new_cluster: NewCluster) -> None:
     assert cluster[1].stop() == 0
 
 
+@pytest.mark.tier("ci")
 def test_damaged_ring_id_file(new_cluster: NewCluster) -> None:
     node = new_cluster("a")[1]
     (node.state_dir / "ringid_1").write_bytes(b"\xff" * 8)

@@ -23,6 +23,8 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.pair import Pair, two_rings
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 QUORUM = "corosync-quorumtool"
 CMAP = "corosync-cmapctl"
 CFG = "corosync-cfgtool"

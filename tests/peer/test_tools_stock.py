@@ -390,6 +390,7 @@ def test_json(node: Node) -> None:
     assert (failed.status, failed.err) == (1, "Could not kill node (error = CS_ERR_NOT_EXIST)\n")
 
 
+@pytest.mark.tier("ci")
 def test_links_of_knet(new_cluster: NewCluster) -> None:
     """Both tools query corosync nodes here."""
     cluster = new_cluster("ss", Settings(transport="knet"))
@@ -419,6 +420,7 @@ NO_EXECUTIVE = [
 ]
 
 
+@pytest.mark.tier("ci")
 def test_tools_fail_alike_without_a_daemon(new_cluster: NewCluster) -> None:
     stock, ours = (run(new_cluster("s")[1], side, NO_EXECUTIVE) for side in (False, True))
     assert ours == stock
@@ -432,6 +434,7 @@ def test_unauthorised_user_is_refused_alike(node: Node) -> None:
     assert node.running
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [variant("s"), "a"])
 def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(kind * 3)

@@ -15,6 +15,8 @@ import pytest
 from tests.conftest import NewCluster, need
 from tests.quorum.mixed import FEATURES, Transcript, mixes, run_scenario
 
+pytestmark = pytest.mark.tier("ci")
+
 MATRIX = os.environ.get("AISEXEC_QUORUM_MATRIX", "")
 ALWAYS = [("wait_for_all", "sa")]
 

@@ -16,6 +16,8 @@ from tests.quorum.compare import disagreement
 from tests.quorum.scripts import FEATURES, make_script
 from tests.quorum.vqsim import PROGRAM
 
+pytestmark = pytest.mark.tier("ci")
+
 SCRIPTS = int(os.environ.get("AISEXEC_VQSIM", "24"))
 AT_ONCE = 12
 """vqsim mostly waits, so many instances can run in parallel."""

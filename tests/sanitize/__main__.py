@@ -87,11 +87,12 @@ def commands(copy: Path, *, short: bool, rest: Sequence[str]) -> list[list[str]]
     python = [sys.executable]
     # --capture=sys keeps a report on stderr from being lost when the process aborts.
     pytest = [*python, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", "--durations=3", "--capture=sys"]
+    pytest += ["--tier", "ci" if short else "all"]
     found = [[*python, "-c", WHERE]]
     if rest:
         return [*found, [*pytest, *rest]]
     tests = [str(path) for pattern in (SHORT if short else LONG) for path in sorted(copy.glob(pattern))]
-    fewer = ["--seeds-below", str(SHORT_TWIN_SEEDS)] if short else ["--all", "--hypothesis-profile=default"]
+    fewer = ["--seeds-below", str(SHORT_TWIN_SEEDS)] if short else ["--hypothesis-profile=default"]
     found.append([*pytest, "--deselect", MEMORY, *fewer, *tests])
     if short:
         found.append([*pytest, "tests/fuzz/test_targets.py", "-k", " or ".join(SHORT_TARGETS)])

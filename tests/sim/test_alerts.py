@@ -110,7 +110,7 @@ def test_stop_start_and_lack_of_nodes():
     assert [one[1] for one in sent(cluster)[2:]] == ["service_failed"]
 
 
-@pytest.mark.matrix
+@pytest.mark.tier("all")
 def test_service_that_crashes_on_every_node_is_reported():
     cluster = started()
     for node in cluster.nodes.values():

@@ -232,7 +232,7 @@ def test_node_with_a_different_amf_conf_runs_nothing_until_it_matches():
     assert cluster.runs("web", "alpha")
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 def test_two_hundred_services_on_eight_nodes():
     nodes = [" ".join((NAMES * 2)[first : first + 8]) for first in range(8)]
     text = "".join(f"service s{i} {{\nrun = x\nnodes = {nodes[i % 8]}\n}}\n" for i in range(200))

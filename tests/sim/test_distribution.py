@@ -234,7 +234,7 @@ def broken_promises(steps):
 
 
 @pytest.mark.parametrize(
-    "seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.matrix) for n in range(3, 20))]
+    "seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.tier("all")) for n in range(3, 20))]
 )
 def test_file_reaches_all_nodes_or_none_under_random_faults(seed):
     assert broken_promises(draw_steps(seed)) == []

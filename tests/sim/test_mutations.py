@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
+
 import pytest
 
 from aisexec.sim.checkers.registry import ALL, Checker
@@ -9,21 +11,44 @@ from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.faults import PROFILES, make_plan
 from aisexec.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
+from tests.harness.promises import rows
 from tests.sim.mutation_plans import EVENTS_MAX, SEEDS, SHOWS, plans, property_of, small_plan
 
+CHECKERS = {property_of(check): check for check in ALL}
+PROMISED = {(check, name) for row in rows() for check in row.checks for name in row.mutations}
+"""The checkers and faults that share a row in the table of promises."""
+FIRST = {MUTATIONS[name].caught_by[0]: name for name in reversed(MUTATIONS) if small_plan(name)}
+"""The first fault with a small plan, for each property."""
 
-@pytest.mark.parametrize("name", [name if small_plan(name) else variant(name) for name in MUTATIONS])
-def test_mutation_is_detected(name: str) -> None:
-    mutation = MUTATIONS[name]
+
+def first_detection(name: str, checkers: Sequence[Checker], expected: Collection[str]) -> str:
+    """Run the mutation until one of the expected properties is violated, and return that property."""
     others: list[str] = []
     for plan in plans(name):
-        result = run(plan, mutation=name, events_max=EVENTS_MAX)
-        if result.violation is not None and result.violation.property in mutation.caught_by:
+        result = run(plan, mutation=name, checkers=checkers, events_max=EVENTS_MAX)
+        if result.violation is not None and result.violation.property in expected:
             assert result.violation.text
-            return
+            return result.violation.property
         if result.failed:
             others.append(f"seed {plan.seed}: {result.what}")
-    pytest.fail("\n".join([f"{mutation.text}: not noticed in {SEEDS} seeds", *others]))
+    pytest.fail("\n".join([f"{MUTATIONS[name].text}: not noticed by {expected} in {SEEDS} seeds", *others]))
+
+
+def tier_of(name: str) -> str:
+    """Return `test` for one fault of each property, `ci` for the others with a small plan, or else `all`."""
+    if not small_plan(name):
+        return "all"
+    return "test" if name in FIRST.values() else "ci"
+
+
+@pytest.mark.parametrize("name", [variant(name, tier=tier_of(name)) for name in MUTATIONS])
+def test_mutation_is_detected(name: str) -> None:
+    """A run reports only its first violation, so a further checker that a promise names needs its own run."""
+    expected = MUTATIONS[name].caught_by
+    first = first_detection(name, ALL, expected)
+    for check in expected:
+        if check != first and (check, name) in PROMISED:
+            first_detection(name, [CHECKERS[check]], [check])
 
 
 @pytest.mark.parametrize("shown", [name for name in SHOWS if "," in name])
@@ -34,7 +59,7 @@ def test_mutation_is_detected_in_its_further_plan(shown: str) -> None:
     assert violation.property in MUTATIONS[name].caught_by
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("check", ALL, ids=lambda check: check.__module__.rsplit(".", 1)[1])
 def test_each_checker_detects_a_mutation_on_its_own(check: Checker) -> None:
     named = property_of(check)

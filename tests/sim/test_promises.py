@@ -1,4 +1,7 @@
-"""Every promise in the manual is verified by a test, or by a checker that detects a planted fault."""
+"""Every promise in the manual is verified by a test, or by a checker that detects a planted fault.
+
+test_mutations.py runs the planted faults.
+"""
 
 from __future__ import annotations
 
@@ -7,30 +10,14 @@ from pathlib import Path
 import pytest
 
 from aisexec.sim.checkers.registry import ALL, Checker
-from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.mutations import MUTATIONS
-from tests.conftest import variant
 from tests.harness.pages import ROOT
 from tests.harness.promises import MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
-from tests.sim.mutation_plans import EVENTS_MAX, plans, property_of, small_plan
+from tests.sim.mutation_plans import property_of
 
 ROWS = list(rows())
 WHERE = TABLE.relative_to(ROOT)
 CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL}
-
-FOUND = sorted(
-    {
-        (check, name)
-        for row in ROWS
-        for check in row.checks
-        for name in row.mutations
-        if name in MUTATIONS and check in MUTATIONS[name].caught_by
-    }
-)
-
-
-QUICK = {check: name for check, name in reversed(FOUND) if small_plan(name)}
-"""One planted fault per property, for `make test`. `make promises` runs all of them."""
 
 
 @pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
@@ -92,14 +79,3 @@ def test_row_names_existing_tests_checkers_and_faults(row: Row) -> None:
             assert detected, f"{where}: names no planted fault that the checker of '{check}' detects"
     undetected = set(row.mutations) - detected
     assert not undetected, f"{where}: none of its checkers detects {undetected}"
-
-
-@pytest.mark.parametrize(
-    ("check", "name"), [one if one in QUICK.items() else variant(*one) for one in FOUND]
-)
-def test_checker_detects_the_planted_fault(check: str, name: str) -> None:
-    for plan in plans(name):
-        violation = run(plan, mutation=name, checkers=[CHECKERS[check]], events_max=EVENTS_MAX).violation
-        if violation is not None and violation.property == check:
-            return
-    pytest.fail(f"{check} does not detect the fault {name}: {MUTATIONS[name].text}")

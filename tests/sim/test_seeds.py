@@ -38,7 +38,7 @@ def test_profiles(profile: str) -> None:
         check(seed, profile)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("seed", "profile"),
     [

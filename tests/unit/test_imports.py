@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -324,35 +324,45 @@ def upward(names: Iterable[str], entry: str) -> list[str]:
     return [name for name in names if within(name, PACKAGES) and not within(name, allowed)]
 
 
-def reached(module: str) -> dict[str, str]:
-    """Return the project modules that this one imports transitively, each with its importer."""
-    found = {module: module}
-    waiting = [module]
+def reached(modules: Iterable[str]) -> set[str]:
+    """Return these modules and the project modules that they import transitively."""
+    found = set(modules)
+    waiting = list(found)
     while waiting:
         current = waiting.pop()
         for name in imported(current):
             if name in SOURCES and name not in found:
-                found[name] = current
+                found.add(name)
                 waiting.append(name)
     return found
 
 
-@pytest.mark.parametrize("module", sorted(set(SOURCES) - {"aisexec", "tools"}))
-def test_imports_run_downward(module: str) -> None:
-    entry = entry_of(module)
-    assert entry is not None, f"{module} has no entry in MAY_IMPORT: add one that lists what it may import"
-    assert upward(imported(module), entry) == []
+def modules_in(*packages: str) -> list[str]:
+    """Return the modules of these packages. An empty result would make a rule pass without checking."""
+    found = [name for name in SOURCES if within(name, packages)]
+    assert found, f"{packages} has no modules"
+    return found
 
 
-@pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, PURE)))
-def test_pure_packages_do_no_io(module: str) -> None:
-    impure = {
-        f"{name} imports {outside}"
-        for name in reached(module)
-        for outside in imported(name)
-        if outside.split(".")[0] in IO_MODULES
-    }
-    assert impure == set()
+def offenders(modules: Iterable[str], is_forbidden: Callable[[str], bool]) -> str:
+    """Return a line for each import of a forbidden top-level module."""
+    pairs = {(module, name) for module in modules for name in imported(module)}
+    return "\n".join(f"{one} imports {name}" for one, name in sorted(pairs) if is_forbidden(name.split(".")[0]))
+
+
+def test_imports_run_downward() -> None:
+    found = []
+    for module in sorted(set(SOURCES) - {"aisexec", "tools"}):
+        if (entry := entry_of(module)) is None:
+            found.append(f"{module} has no entry in MAY_IMPORT: add one that lists what it may import")
+        else:
+            found += [f"{module} imports {name}" for name in upward(imported(module), entry)]
+    assert not found, "\n".join(found)
+
+
+def test_pure_packages_do_no_io() -> None:
+    found = offenders(reached(modules_in(*PURE)), lambda name: name in IO_MODULES)
+    assert not found, f"a pure package contains or imports these modules:\n{found}"
 
 
 @pytest.mark.parametrize(
@@ -372,19 +382,24 @@ def test_an_upward_import_is_found(package: str, source: str) -> None:
     assert upward(imports(ast.parse(source), package), package) != []
 
 
-@pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, ("aisexec.turn",))))
-def test_a_turn_gets_clock_and_sockets_from_outside(module: str) -> None:
+def test_a_turn_gets_clock_and_sockets_from_outside() -> None:
     """The simulator can drive a turn only if this holds."""
-    assert {name.split(".")[0] for name in imported(module)} & IO_MODULES == set()
+    found = offenders(modules_in("aisexec.turn"), lambda name: name in IO_MODULES)
+    assert not found, found
 
 
-@pytest.mark.parametrize("module", sorted(one for one in SOURCES if within(one, ("aisexec_ipc", "libais"))))
-def test_client_library_needs_only_the_standard_library(module: str) -> None:
+def test_client_library_needs_only_the_standard_library() -> None:
     """The packages install these two for the system's Python, without their other dependencies."""
     compiled = {"cpython", "libc", "cython"}
     when_it_is_used = {"gevent", "posix_ipc", "sysv_ipc"}  # test_dependencies.py imports libais without them
-    outside = {name.split(".")[0] for name in imported(module)} - {"aisexec_ipc", "libais"}
-    assert outside - compiled - when_it_is_used <= sys.stdlib_module_names
+    allowed = {"aisexec_ipc", "libais", *compiled, *when_it_is_used, *sys.stdlib_module_names}
+    found = offenders(modules_in("aisexec_ipc", "libais"), lambda name: name not in allowed)
+    assert not found, found
+
+
+def test_every_offender_is_reported() -> None:
+    found = offenders(["aisexec.main", "aisexec.start"], lambda name: name == "os")
+    assert found.splitlines() == ["aisexec.main imports os", "aisexec.start imports os"]
 
 
 def test_imports_of_compiled_modules_are_seen() -> None:
@@ -402,13 +417,11 @@ COMMANDS_OF_SIM = (
 )
 
 
-@pytest.mark.parametrize(
-    "module", sorted({name for name in SOURCES if within(name, ("aisexec.sim",))} - set(COMMANDS_OF_SIM))
-)
-def test_a_simulated_cluster_depends_on_its_plan_alone(module: str) -> None:
+def test_a_simulated_cluster_depends_on_its_plan_alone() -> None:
     """Randomness comes from random.Random(seed), and only the commands do I/O."""
-    outside = {name.split(".")[0] for name in imported(module)}
-    assert outside & (IO_MODULES | {"concurrent", "multiprocessing", "uuid"}) <= {"random"}
+    forbidden = (IO_MODULES | {"concurrent", "multiprocessing", "uuid"}) - {"random"}
+    found = offenders(set(modules_in("aisexec.sim")) - set(COMMANDS_OF_SIM), lambda name: name in forbidden)
+    assert not found, found
 
 
 def test_importing_a_package_has_no_side_effects() -> None:

@@ -53,7 +53,7 @@ def test_sanitizers_detect_planted_faults(fault: str, faulty: Path, tmp_path: Pa
     assert report in done.stderr + "".join(path.read_text() for path in tmp_path.glob("report.*"))
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.timeout(FIRST_BUILD)
 def test_compiled_modules_pass_a_short_sanitized_run(capfd: pytest.CaptureFixture[str]) -> None:
     status = main(["--short"])

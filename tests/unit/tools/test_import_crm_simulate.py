@@ -103,7 +103,7 @@ def test_new_name_of_a_property_overrides_the_old_one(tmp_path):
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(12), *(pytest.param(range(n, n + 25), marks=pytest.mark.more) for n in range(100, 600, 25))],
+    [range(12), *(pytest.param(range(n, n + 25), marks=pytest.mark.tier("all")) for n in range(100, 600, 25))],
     ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}",
 )
 def test_exact_import_agrees_with_pacemaker(tmp_path, seeds):

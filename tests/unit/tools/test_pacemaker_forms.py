@@ -104,7 +104,7 @@ def test_ban_of_resources_that_pcs_does_not_name_leaves_all_services_out():
     assert translate(text, "FILE").left_out == ("db",)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("tool", ["crm", "pcs"])
 @pytest.mark.parametrize("name", ["database", "web", "rare"])
 def test_installed_tool_prints_the_tree_of_the_cib(tool, name, tmp_path):
@@ -291,7 +291,7 @@ def test_report_names_an_unknown_word_in_random_places(name):
         check_report(text, line)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", SAMPLES)
 def test_report_names_an_unknown_word_in_every_place(name):
     for text, line in insertions(name):

@@ -1,0 +1,58 @@
+"""Checks which tier the marks give a test."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from tests.harness.tiers import TESTS, TIERS, rank_of_file, ranks
+
+tier = pytest.mark.tier
+
+
+def tiers_of(folder, *marks, seeds=(0,)):
+    """Return the tiers of a test that has these marks and one case for each seed."""
+    cases = [
+        SimpleNamespace(
+            nodeid=f"test_it.py::test_it[{seed}]",
+            path=TESTS / folder / "test_it.py",
+            callspec=SimpleNamespace(params={"seed": seed}),
+            iter_markers=lambda name: marks,
+        )
+        for seed in seeds
+    ]
+    return [TIERS[rank] for rank in ranks(cases)]
+
+
+def test_the_folder_gives_the_tier_of_an_unmarked_test() -> None:
+    assert [tiers_of(folder) for folder in ("unit", "sim", "drop_in")] == [["quick"], ["test"], ["all"]]
+
+
+def test_the_highest_tier_wins() -> None:
+    assert tiers_of("unit", tier("test"), tier("all"), tier("ci")) == ["all"]
+    assert tiers_of("cluster", tier("quick")) == ["test"]
+
+
+def test_a_mark_can_leave_out_the_first_cases_or_seeds() -> None:
+    marks = tier("ci", after=1), tier("all", from_seed=7)
+    assert tiers_of("sim", *marks, seeds=(5, 7, 6)) == ["test", "all", "ci"]
+
+
+def test_an_unknown_tier_is_refused() -> None:
+    with pytest.raises(pytest.UsageError, match="'long' is not one of quick, test, ci, all"):
+        tiers_of("sim", tier("long"))
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('pytestmark = [pytest.mark.alone, pytest.mark.tier("ci")]', "ci"),
+        ('pytestmark = pytest.mark.tier("ci", after=1)', "test"),
+        ('@pytest.mark.tier("ci")', "test"),
+    ],
+)
+def test_only_a_mark_for_all_of_its_tests_skips_a_file(tmp_path: Path, text: str, expected: str) -> None:
+    (tmp_path / "test_it.py").write_text(f"import pytest\n\n{text}\n")
+    assert TIERS[rank_of_file(tmp_path / "test_it.py")] == expected
