@@ -2,7 +2,7 @@
  * A model of the ledger: which partition may act, and when it may take over from an absent node.
  *
  * aisexec/services/ledger/ implements the actions under the same names, and docs/internals/ledger.md explains
- * the rules. `make model` checks every topology, and checks that removing any one rule breaks an invariant.
+ * the rules. `make test-all` checks every topology, and checks that removing any one rule breaks an invariant.
  *
  * Choose one topology:   -DTHREE  -DDEVICE  -DFOREIGN  -DTWO_NODE
  * Choose one subject:    -DHOLDER  -DDURABLE  -DADMIN

@@ -95,7 +95,8 @@ def pytest_collection_finish(session):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    forking.usual_environment = None if item.get_closest_marker("executed") else item.config.stash[ENVIRONMENT]
+    is_executed = item.get_closest_marker("executed") is not None
+    forking.usual_environment = None if is_executed else item.config.stash[ENVIRONMENT]
 
 
 def variant(*values: object, tier: str = "all") -> pytest.ParameterSet:

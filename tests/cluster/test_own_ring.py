@@ -12,7 +12,7 @@ from tests.harness.rings import Rings
 from tests.harness.scenarios import Scenario
 
 RINGS = [("aaa", "udpu", ("total_order", "cut_and_heal-first")), ("aaa", "udp", scenarios.FRAMES)]
-"""Other tests of `make test` cover nodes that are killed."""
+"""Other tests cover nodes that are killed."""
 
 
 @pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS, "cut_and_heal-first"))

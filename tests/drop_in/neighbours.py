@@ -1,6 +1,6 @@
 """Tests aisexec in mixed clusters with corosync, and prints the results for docs/operating/software.md.
 
-    make neighbours        or: python -m tests.drop_in.neighbours
+    python -m tests.drop_in.neighbours
 
 It uses Debian's corosync, and the development branch if AISEXEC_COROSYNC_NEXT is set (see
 `tests.harness.next_corosync`). In each cluster, all nodes send messages of 1 byte to 1 MB concurrently, and

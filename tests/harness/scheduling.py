@@ -23,7 +23,7 @@ SIMULATED = (
 """These tests do not depend on the real clock, so they can run at the lowest priority beside any other."""
 
 DROP_IN = "tests/drop_in/"
-"""These tests count as marked `alone`, because they share the Debian machines and packages that they build."""
+"""These tests count as marked `alone`, because they share the Debian machines and the built packages."""
 
 DROP_IN_TIMEOUT = 300
 """The timeout of a drop-in test that has none of its own, in seconds."""

@@ -4,7 +4,8 @@
     tier("ci", after=2)         all cases of a function but the first two
     tier("ci", from_seed=3)     the cases whose parameter `seed` is 3 or higher
 
-The mark goes on a function, a class, a parameter or a module. If several marks apply, the highest tier wins.
+The mark goes on a function, a parameter or a module. The marks of a function and its parameters override the
+module's, and among them the highest tier wins.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ TIERS = ("quick", "test", "ci", "all")
 """Each tier includes the ones before it."""
 
 LOWEST = {"unit": "quick", "golden": "quick", "wire": "quick", "drop_in": "all"}
-"""The tier of an unmarked test, by its folder in tests/. In the other folders it is `test`."""
+"""The lowest tier in each folder of tests/, which unmarked tests have. In the other folders it is `test`."""
 
 TESTS = Path(__file__).parents[1]
+MARK = re.compile(r'\btier[(=]"(\w+)"')
 MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
 
 
@@ -34,8 +36,9 @@ def rank_of_folder(path: Path) -> int:
 
 def rank_of_file(path: Path) -> int:
     """Return a rank that no test in this file is below. This reads the text, because importing is slow."""
-    marked = MODULE_MARK.search(path.read_text(encoding="utf-8"))
-    return max(rank_of_folder(path), TIERS.index(marked[1]) if marked else 0)
+    text = path.read_text(encoding="utf-8")
+    names = MARK.findall(text) if MODULE_MARK.search(text) else ()
+    return max(rank_of_folder(path), min((TIERS.index(name) for name in names if name in TIERS), default=0))
 
 
 def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
@@ -46,15 +49,19 @@ def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
         function = item.nodeid.partition("[")[0]
         if item.path not in folders:
             folders[item.path] = rank_of_folder(item.path)
-        marked = (_rank(item, cases[function], *mark.args, **mark.kwargs) for mark in item.iter_markers("tier"))
-        yield max([folders[item.path], *marked])
+        own: list[int] = []
+        inherited: list[int] = []
+        for node, mark in item.iter_markers_with_node("tier"):
+            if _applies(item, cases[function], *mark.args, **mark.kwargs):
+                (own if node is item else inherited).append(TIERS.index(mark.args[0]))
+        yield max([folders[item.path], *(own or inherited)])
         cases[function] += 1
 
 
-def _rank(item: pytest.Item, case: int, name: str, *, after: int = 0, from_seed: int = -1) -> int:
+def _applies(item: pytest.Item, case: int, name: str, *, after: int = 0, from_seed: int = -1) -> bool:
     if name not in TIERS:
         raise pytest.UsageError(f"{item.nodeid}: the tier {name!r} is not one of {', '.join(TIERS)}")
-    return TIERS.index(name) if case >= after and seed_of(item) >= from_seed else 0
+    return case >= after and seed_of(item) >= from_seed
 
 
 def seed_of(item: pytest.Item) -> int:

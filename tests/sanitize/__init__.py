@@ -1,1 +1,1 @@
-"""Tests the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer (`make sanitize`)."""
+"""Tests the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer."""

@@ -66,7 +66,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     try:
         copy = build(options.keep)
     except SanitizeError as error:
-        print(f"make sanitize: {error}", file=sys.stderr)
+        print(f"tests.sanitize: {error}", file=sys.stderr)
         return 2
     status = 0
     with tempfile.TemporaryDirectory(prefix="aisexec-sanitize-") as directory:

@@ -138,7 +138,8 @@ def orders():
             for waits in ((9, 9, 9, 9), (0, 9, 9, 9), (2, 0, 9, 2), (9, 2, 0, 0), (4, 4, 4, 4)):
                 name = f"{kind}-{''.join(map(str, order))}-{''.join(map(str, waits))}"
                 in_ci = order == STALE_FIRST and waits == (9, 9, 9, 9)
-                yield pytest.param(kind, order, waits, id=name, marks=() if in_ci else pytest.mark.tier("all"))
+                marks = () if in_ci else pytest.mark.tier("all")
+                yield pytest.param(kind, order, waits, id=name, marks=marks)
 
 
 @pytest.mark.parametrize(("kind", "order", "waits"), list(orders()))

@@ -233,9 +233,8 @@ def broken_promises(steps):
     return list(violations(AMF_CONF, DB, attempts, cluster.nodes))
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, 2, *(pytest.param(n, marks=pytest.mark.tier("all")) for n in range(3, 20))]
-)
+@pytest.mark.tier("all", from_seed=3)
+@pytest.mark.parametrize("seed", range(20))
 def test_file_reaches_all_nodes_or_none_under_random_faults(seed):
     assert broken_promises(draw_steps(seed)) == []
 

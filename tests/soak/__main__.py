@@ -1,6 +1,6 @@
 """Checks for an hour that a ring of corosync and aisexec nodes stays stable on two faulty links.
 
-    make soak MINUTES=60 MIX=sasa        or: python -m tests.soak --minutes 60 --mix sasa
+    python -m tests.soak --minutes 60 --mix sasa
 
 Both links constantly drop, duplicate and reorder some packets. About every half minute, one of them fails for
 a while: in one direction, in both, for one node, or with heavy loss. Programs send throughout, and their

@@ -268,16 +268,22 @@ SOURCES = {
 COMPILED_IMPORT = re.compile(r"^\s*(?:from [\w.]+ )?c?import (?:\([^)]*\)|[^\n]+)", re.M)
 
 
-@cache
 def imported(module: str) -> tuple[str, ...]:
     """Return the names of the modules that a module imports."""
+    return _parsed(module)[0]
+
+
+@cache
+def _parsed(module: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return all imports of a module, and those that it makes at run time."""
     path = SOURCES[module]
     package = module if path.name == "__init__.py" else module.rpartition(".")[0]
     source = path.read_text()
     if path.suffix == ".pyx":
         found = COMPILED_IMPORT.findall(source)
         source = "\n".join(statement.strip().replace("cimport", "import", 1) for statement in found)
-    return tuple(imports(ast.parse(source), package))
+    tree = ast.parse(source)
+    return tuple(imports(tree, package)), tuple(imports(tree, package, at_run_time=True))
 
 
 def statements(tree: ast.AST, at_run_time: bool) -> Iterator[ast.AST]:
@@ -346,8 +352,8 @@ def modules_in(*packages: str) -> list[str]:
 
 def offenders(modules: Iterable[str], is_forbidden: Callable[[str], bool]) -> str:
     """Return a line for each import of a forbidden top-level module."""
-    pairs = {(module, name) for module in modules for name in imported(module)}
-    return "\n".join(f"{one} imports {name}" for one, name in sorted(pairs) if is_forbidden(name.split(".")[0]))
+    pairs = sorted({(module, name) for module in modules for name in imported(module)})
+    return "\n".join(f"{one} imports {name}" for one, name in pairs if is_forbidden(name.split(".")[0]))
 
 
 def test_imports_run_downward() -> None:
@@ -430,13 +436,6 @@ def test_importing_a_package_has_no_side_effects() -> None:
 
 
 def test_imports_have_no_cycle():
-    graph = {}
-    for module, path in SOURCES.items():
-        if path.suffix == ".pyx":
-            found = set(imported(module))
-        else:
-            package = module if path.name == "__init__.py" else module.rpartition(".")[0]
-            found = set(imports(ast.parse(path.read_text()), package, at_run_time=True))
-        graph[module] = found & SOURCES.keys() - {module}
+    graph = {module: set(_parsed(module)[1]) & SOURCES.keys() - {module} for module in SOURCES}
     TopologicalSorter(graph).prepare()  # This raises CycleError, which names the cycle.
     assert "aisexec.totem.ring" in graph["aisexec.totem.stack"]

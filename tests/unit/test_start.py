@@ -11,6 +11,8 @@ import pytest
 from tests.harness.node import ROOT
 from tests.unit.config.support import configure, nodelist
 
+pytestmark = pytest.mark.tier("test")
+
 OPTIONS = {
     "collections", "copyreg", "enum", "functools", "getopt", "gettext", "itertools", "keyword", "operator",
     "re", "reprlib", "sre_compile", "sre_constants", "sre_parse", "types", "typing", "fnmatch", "errno",

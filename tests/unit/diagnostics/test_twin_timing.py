@@ -13,6 +13,8 @@ from aisexec_ipc._histogram import Histogram
 from tests.twins import histogram as plain_histogram
 from tests.twins import timing as plain_timing
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Machine:
     """Fake clocks that both implementations read."""

@@ -11,6 +11,8 @@ import pytest
 from aisexec_guard import abandoned, record
 from aisexec_guard.protocol import DECLARED_TIMEOUT
 
+pytestmark = pytest.mark.tier("test")
+
 AWAIT_FILE = 'while [ -d "${0%/*}" ] && [ ! -e "$0" ]; do sleep 0.02; done'
 
 

@@ -14,7 +14,10 @@ from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 from tools.lab import Network
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces"),
+]
 
 VIRTUAL = {4: "10.77.0.100", 6: "fd00:77::100"}
 LENGTH = {4: 24, 6: 64}

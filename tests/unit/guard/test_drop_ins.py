@@ -10,6 +10,8 @@ from aisexec_guard.protocol import Lease, Mount, Ran, Run, Stop
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Units:
     def __init__(self, directory):

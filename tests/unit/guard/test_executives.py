@@ -3,9 +3,13 @@
 import socket
 from unittest.mock import Mock
 
+import pytest
+
 from aisexec_guard.codec import encode
 from aisexec_guard.executives import Channel
 from aisexec_guard.protocol import Alive, Lease
+
+pytestmark = pytest.mark.tier("test")
 
 
 def test_last_requests_of_a_dead_executive_count_even_if_a_reply_fails():

@@ -11,7 +11,10 @@ from aisexec_guard.protocol import Ran, Run, Start, Started
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: it takes on other users")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root: it takes on other users"),
+]
 
 
 @pytest.fixture

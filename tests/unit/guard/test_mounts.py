@@ -15,7 +15,10 @@ from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, soon
 
-pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -12,6 +12,8 @@ from aisexec_guard.protocol import AllowPause, Clean, Lease, Ran, Run, Start, St
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, processes_with, soon
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture
 def guard(tmp_path):

@@ -40,6 +40,8 @@ from aisexec_guard.protocol import (
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, processes_with, soon
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture(params=["cgroups", "sessions"])
 def record(request, tmp_path):

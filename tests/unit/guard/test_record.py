@@ -10,6 +10,8 @@ import pytest
 
 from aisexec_guard.record import Record
 
+pytestmark = pytest.mark.tier("test")
+
 VALID: dict[str, object] = {
     "groups": "/sys/fs/cgroup/test",
     "addresses": ["192.0.2.1/24"],

@@ -2,9 +2,13 @@
 
 import os
 
+import pytest
+
 from aisexec_guard.protocol import DECLARED_TIMEOUT, Clean, Lease, Ran, Run, StopFailed
 from aisexec_guard.record import CLEANUP_TIMEOUT, Record
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
+
+pytestmark = pytest.mark.tier("test")
 
 
 def test_cleanup_gets_the_timeout_that_its_agent_was_told(tmp_path):

@@ -6,6 +6,8 @@ import pytest
 
 from aisexec_guard.system_log import BURST_LINES, LINE_MAX, SystemLog
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture
 def log(tmp_path):

@@ -20,7 +20,10 @@ echo {answer}
 exit {status}
 """
 
-pytestmark = pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs package dbus")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs package dbus"),
+]
 
 
 @pytest.fixture

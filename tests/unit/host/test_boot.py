@@ -6,6 +6,8 @@ import pytest
 
 from aisexec.host.boot import BOOT_TIME, Boot
 
+pytestmark = pytest.mark.tier("test")
+
 
 def test_waiting_ends_at_boot_time_limit(capsys: pytest.CaptureFixture[str]) -> None:
     now = [BOOT_TIME - 3.5]

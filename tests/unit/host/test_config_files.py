@@ -9,6 +9,8 @@ import pytest
 
 from aisexec.host.config_files import install, rehearse
 
+pytestmark = pytest.mark.tier("test")
+
 
 def contents(folder):
     return {path.name.partition("-")[0]: path.read_bytes() for path in folder.iterdir()}

@@ -20,6 +20,8 @@ from aisexec.host.lock import LOCK_FILE, LockError, NodeLock
 from aisexec.host.realtime import OPEN_FILES_WANTED, parse_priority
 from aisexec.host.systemd import Notifier
 
+pytestmark = pytest.mark.tier("test")
+
 ROOT = Path(__file__).parents[3]
 TIMEOUT = 20.0
 

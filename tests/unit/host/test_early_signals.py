@@ -4,6 +4,10 @@ import signal
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.tier("test")
+
 PROGRAM = """
 import os, signal
 from aisexec.host.early_signals import defer_stop_signals, take_early_signals

@@ -17,6 +17,8 @@ from aisexec.journal.steps import NewSegment
 from aisexec.turn._environment import Environment
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Node:
     def __init__(self, state_dir):

@@ -15,6 +15,8 @@ from aisexec.host import machine
 from aisexec.host.machine import LocalMachine, WatchdogDevice
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("test")
+
 
 def test_real_proc_is_parsed() -> None:
     here = LocalMachine()

@@ -15,6 +15,8 @@ from aisexec.host import pidfile
 from aisexec.host.lock import LockError
 from aisexec.host.pidfile import PidFile
 
+pytestmark = pytest.mark.tier("test")
+
 HOLD = """\
 import fcntl, sys
 file = open(sys.argv[1], "w")

@@ -8,6 +8,8 @@ import pytest
 
 from aisexec.host import process_name
 
+pytestmark = pytest.mark.tier("test")
+
 SCRIPT = """\
 from aisexec.host.process_name import set_process_name
 set_process_name(["/usr/sbin/aisexec", "-f"])

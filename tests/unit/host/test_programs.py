@@ -24,6 +24,8 @@ from aisexec.services.programs import (
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
+pytestmark = pytest.mark.tier("test")
+
 TIMEOUT = 20
 
 

@@ -24,6 +24,8 @@ from aisexec.host.state import (
 )
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
 
+pytestmark = pytest.mark.tier("test")
+
 
 def test_node_with_journal_skips_possibly_lost_ring_ids(tmp_path: Path) -> None:
     """Otherwise a durable-state view that one node started just before a power cut would outrank later ones.

@@ -3,7 +3,11 @@
 import errno
 import os
 
+import pytest
+
 from aisexec.host.stored_files import StoredFiles
+
+pytestmark = pytest.mark.tier("test")
 
 
 def test_newest_content_is_kept(tmp_path, monkeypatch):

@@ -20,6 +20,8 @@ from aisexec.totem.settings import Settings
 from aisexec_ipc.server.server import Server
 from tests.unit.net.support import TIMEOUT, free_port
 
+pytestmark = pytest.mark.tier("test")
+
 MEMBERS = {1: "127.0.0.11", 2: "127.0.0.12", 3: "127.0.0.13"}
 COPIES = 32
 SECURITY = Security("sha256", b"k" * 128, "a test")

@@ -16,6 +16,8 @@ from aisexec.net.settings import NetworkSettings, Security
 from tests.unit.net.rdma.fake import three_nodes, use_any_network
 from tests.unit.net.support import Node, frame, free_port
 
+pytestmark = pytest.mark.tier("test")
+
 TOKEN, MCAST, JOIN = 0, 1, 3
 KEY = bytes(range(200))
 SIZES = (1, 1300, 1400)

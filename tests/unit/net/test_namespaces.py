@@ -21,10 +21,13 @@ CLONE_NEWNET = 0x40000000
 TOKEN, MCAST = 0, 1
 PORT = 5405
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or shutil.which("ip") is None,
-    reason="network namespaces need root and the ip command (package iproute2)",
-)
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(
+        os.geteuid() != 0 or shutil.which("ip") is None,
+        reason="network namespaces need root and the ip command (package iproute2)",
+    ),
+]
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _serial = itertools.count()

@@ -10,6 +10,8 @@ from aisexec.net._replay_window import ReplayWindow
 from aisexec.net.limits import LATENESS_MAX, REPLAY_WINDOW, SILENCE_MAX
 from tests.twins.replay_window import ReplayWindow as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.mark.parametrize("seed", range(30))
 def test_replay_window_matches_twin(seed: int) -> None:

@@ -15,6 +15,8 @@ from aisexec.net.limits import KEY_FRAMES_BITS, SILENCE_MAX
 from aisexec.net.sealed_frame import HEADER, OVERHEAD, Purpose
 from tests.unit.net.crypto_support import Nodes, keys
 
+pytestmark = pytest.mark.tier("test")
+
 ALGORITHMS = ("aes128", "aes256", "chacha20", "md5", "sha256", "sha512")
 
 

@@ -26,6 +26,8 @@ from tests.harness.simulated import FAST
 from tests.twins.dispatch import Dispatch
 from tests.unit.services.ckpt.support import ATTRIBUTES, EVERYTHING
 
+pytestmark = pytest.mark.tier("test")
+
 CLIENTS = dict(enumerate((*SERVICES, "cpg", "quorum"), start=1))
 CKPT = next(client for client, service in CLIENTS.items() if service == Ckpt.socket)
 

@@ -30,6 +30,8 @@ from tests.harness.requests import (
 from tests.harness.simulated import FAST
 from tests.unit.services.evs.test_engine import groups_request, to_joined
 
+pytestmark = pytest.mark.tier("test")
+
 CLIENT = 7
 OTHER = 8
 
@@ -175,6 +177,7 @@ def batch(draw: random.Random, odd: float) -> list[bytes]:
     return [strange(draw) if draw.random() < odd else ordinary(draw) for _ in range(draw.randint(1, 60))]
 
 
+@pytest.mark.tier("ci", from_seed=1)
 @pytest.mark.parametrize("seed", range(30))
 def test_random_requests_behave_the_same(seed: int) -> None:
     draw = random.Random(seed)

@@ -23,6 +23,8 @@ from tests.harness.requests import join_request
 from tests.unit.services.evs.test_engine import groups_request, keys
 from tests.unit.services.support import StageContext
 
+pytestmark = pytest.mark.tier("test")
+
 GROUPS = (b"g", b"h", b"", b"x" * 128, b"nul\0inside")
 NODES = (1, 2, 3)
 
@@ -103,6 +105,7 @@ def mcast(draw: random.Random) -> bytes:
     return (message + body)[: draw.randrange(200) if draw.random() < 0.03 else None]
 
 
+@pytest.mark.tier("ci", from_seed=1)
 @pytest.mark.parametrize("seed", range(40))
 def test_cpg_clients_get_the_same_events(seed: int) -> None:
     draw = random.Random(seed)
@@ -141,6 +144,7 @@ def evs_mcast(draw: random.Random) -> bytes:
     return (head + keys(groups) + bytes(size))[: draw.randrange(120) if draw.random() < 0.05 else None]
 
 
+@pytest.mark.tier("ci", from_seed=1)
 @pytest.mark.parametrize("seed", range(10))
 def test_evs_clients_get_the_same_events(seed: int) -> None:
     draw = random.Random(seed)

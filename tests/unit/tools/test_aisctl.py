@@ -20,6 +20,8 @@ from tools.aisctl import entities, manual, output, status
 from tools.aisctl.main import COMMANDS, main
 from tools.health import HealthUnavailable
 
+pytestmark = pytest.mark.tier("test")
+
 CONTEXTS = {context.command_path.removeprefix("aisctl "): context for context in manual.commands()}
 PROSE = ("and", "has", "with")
 """Words that follow `aisctl` in ordinary sentences."""

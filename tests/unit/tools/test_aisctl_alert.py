@@ -19,6 +19,8 @@ from tests.harness.webhook import serving
 from tools.aisctl import alert
 from tools.aisctl.main import main
 
+pytestmark = pytest.mark.tier("test")
+
 AGENTS = Path("/usr/share/pacemaker/alerts")
 HOSTILE = "$(touch pwned) `touch pwned`; 'x' \"y\""
 

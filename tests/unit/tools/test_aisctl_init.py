@@ -14,6 +14,8 @@ from libais import errors
 from tools.aisctl import config
 from tools.aisctl.main import main
 
+pytestmark = pytest.mark.tier("test")
+
 NODES = ["alpha=127.0.0.1"]
 
 

@@ -10,6 +10,8 @@ from tools.aisctl import report
 from tools.aisctl.main import main
 from tools.aisctl.redaction import Redactor
 
+pytestmark = pytest.mark.tier("test")
+
 COROSYNC = """\
 totem {
     cluster_name: demo

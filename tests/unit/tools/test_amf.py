@@ -14,6 +14,8 @@ from tools.amf.command import OLD_DAEMON, main, of_entity, with_assignments
 from tools.amf.command import status as show_status
 from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, health, health_summary
 
+pytestmark = pytest.mark.tier("test")
+
 ON, OFF = Operational.ENABLED, Operational.DISABLED
 NOW = 1_000_000
 

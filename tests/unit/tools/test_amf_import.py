@@ -9,6 +9,8 @@ from aisexec.config import effective, load, this_machine
 from tools.amf.command import main
 from tools.amf.importing.reading import SIZE_MAX
 
+pytestmark = pytest.mark.tier("test")
+
 NODE = """\
     node {{
         nodeid: {0}

@@ -34,6 +34,8 @@ from tools.bench.figures import (
 from tools.bench.profiling import by_function, by_package, parse_folded, summary
 from tools.bench.wire import Mode, Report, Senders
 
+pytestmark = pytest.mark.tier("test")
+
 SECOND = 1_000_000_000
 GOOD = Report(messages=1500, window_messages=1000, window_time=2 * SECOND, digest=7, cpu=SECOND // 2)
 

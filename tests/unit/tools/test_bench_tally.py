@@ -15,6 +15,8 @@ from hypothesis import strategies as st
 from tools.bench.build import FLAGS, SOURCES
 from tools.bench.wire import HEAD_SIZE, Mode, Report, Senders
 
+pytestmark = pytest.mark.tier("test")
+
 HEAD = struct.Struct("=IHHIIQQ")
 PLAN = struct.Struct("=4I3Q")
 MEMBERS_MAX = 128

@@ -11,6 +11,8 @@ from libais import cpg
 from tools.demo.history import History, Message, check_histories
 from tools.kv import Have, Process, Replica, digest, winner
 
+pytestmark = pytest.mark.tier("test")
+
 BOTH = [(1, 10), (2, 20)]
 
 

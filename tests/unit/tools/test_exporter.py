@@ -40,6 +40,8 @@ from tools.top.kinds import Kind
 from tools.top.state import COUNTERS, Client, Node, Reading
 from tools.top.timeline import Event, Timeline
 
+pytestmark = pytest.mark.tier("test")
+
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "left", ("10.0.0.2",), 3, 1)
 UGLY = '<b onclick="x">\\\n"quoted" \udcff'

@@ -10,6 +10,8 @@ from libais.errors import AccessError, InvalidParamError, LibraryError
 from tools import state
 from tools.health import HealthUnavailable, read_health
 
+pytestmark = pytest.mark.tier("test")
+
 
 def failing(error):
     def call(**options):

@@ -6,13 +6,17 @@ from dataclasses import replace
 
 import pytest
 
+from tests.conftest import variant
 from tests.crm_simulate.compare import differences
 from tests.crm_simulate.generate import NODES, Cib, generate
 from tests.crm_simulate.pacemaker import PROGRAM
 from tools.amf.importing.accounting import Result, Verdict
 from tools.amf.importing.command import convert
 
-pytestmark = pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils"),
+]
 
 AMF = """\
 service db {
@@ -103,7 +107,7 @@ def test_new_name_of_a_property_overrides_the_old_one(tmp_path):
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(12), *(pytest.param(range(n, n + 25), marks=pytest.mark.tier("all")) for n in range(100, 600, 25))],
+    [range(12), *(variant(range(n, n + 25)) for n in range(100, 600, 25))],
     ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}",
 )
 def test_exact_import_agrees_with_pacemaker(tmp_path, seeds):

@@ -21,6 +21,8 @@ from tools.amf.importing.accounting import Outcome, Result, Verdict
 from tools.amf.importing.keepalived import import_keepalived, lines, scripts
 from tools.amf.importing.reading import UnreadableError
 
+pytestmark = pytest.mark.tier("test")
+
 FILES = Path(__file__).parent / "keepalived_files"
 ADDRESS = "address = 192.0.2.10/24 eth0"
 LINK = {"node_check link-eth0": ["link = eth0", "if_all_fail = stop"]}

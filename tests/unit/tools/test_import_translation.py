@@ -23,6 +23,8 @@ from tools.amf.importing.command import translate
 from tools.amf.importing.reading import UnreadableError
 from tools.amf.importing.translation import translate_cib
 
+pytestmark = pytest.mark.tier("test")
+
 CASES = Path(__file__).parent / "pacemaker_cases"
 NAMES = ("alpha", "beta", "gamma")
 NODES = "node 1: alpha\nnode 2: beta\nnode 3: gamma\n"

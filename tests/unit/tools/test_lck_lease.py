@@ -6,6 +6,8 @@ import pytest
 
 from tools import lck_lease
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture
 def clock(monkeypatch):

@@ -16,6 +16,8 @@ import pytest
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, processes_with
 
+pytestmark = pytest.mark.tier("test")
+
 ROOT = Path(__file__).parents[3]
 NOBODY = 65534
 

@@ -22,6 +22,8 @@ from tools.amf.importing.pacemaker_forms.tree import (
 )
 from tools.amf.importing.reading import UnreadableError
 
+pytestmark = pytest.mark.tier("test")
+
 FOLDER = Path(__file__).with_name("pacemaker_forms")
 SAMPLES = {path.name: path.read_text() for path in sorted(FOLDER.iterdir()) if path.suffix != ".md"}
 PRINTED = [name for name in SAMPLES if not name.endswith(".xml")]

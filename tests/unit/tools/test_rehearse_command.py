@@ -10,6 +10,8 @@ import pytest
 from aisexec.sim.rehearsal.main import WorkerPool, main
 from aisexec.sim.rehearsal.options import FOUND, INCOMPLETE, USAGE
 
+pytestmark = pytest.mark.tier("test")
+
 CLUSTER = """\
 totem {
     version: 2

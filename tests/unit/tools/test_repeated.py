@@ -5,8 +5,12 @@ from __future__ import annotations
 import time
 from collections import deque
 
+import pytest
+
 from tools.top.kinds import Kind
 from tools.top.timeline import Event, collapse_repeats, trim_events
+
+pytestmark = pytest.mark.tier("test")
 
 FAILS = "web on alpha: program was killed by signal 9; tried again after {} s"
 LOST = Event(50.0, "quorum LOST: activity is blocked", Kind.QUORUM_LOST)

@@ -28,6 +28,8 @@ from aisexec.sim.plans.plan import SERVICE_VERBS, VERBS, NetworkProfile, Plan, p
 from aisexec.sim.services.registry import SERVICES
 from tests.sim.runs import hand_made
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture(autouse=True)
 def _elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.tier("test")
+
 OURS = {
     "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options", "aisexec_ipc._event_batch",
     "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.client",

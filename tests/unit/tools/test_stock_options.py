@@ -6,6 +6,8 @@ import pytest
 
 from tools.corosync.stock_options import LongOptions, Option, Options, UsageError, number
 
+pytestmark = pytest.mark.tier("test")
+
 
 def read(*arguments: str) -> tuple[list[tuple[str, str | None]], list[str]]:
     options = Options("tool", arguments, "ab:c:", {"--json": False, "--to": True})

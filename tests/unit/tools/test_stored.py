@@ -16,6 +16,8 @@ from aisexec_ipc.kv_codec import pack_entry
 from tools import state, stored
 from tools.stored import items, read_backup
 
+pytestmark = pytest.mark.tier("test")
+
 OLD = Path(__file__).parents[2] / "released" / "state-format-1"
 """A backup that release 1.1.0 wrote on one of three nodes."""
 

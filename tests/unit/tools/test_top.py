@@ -27,6 +27,8 @@ from tools.top.services import ServiceSnapshot
 from tools.top.state import COUNTERS, Client, Link, Node, Paced, Reading
 from tools.top.timeline import EVENTS_MAX, Timeline
 
+pytestmark = pytest.mark.tier("test")
+
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "joined", ("10.0.0.2", "10.1.0.2"), 1, 1)
 TWO_LEFT = Node(2, "two", "left", ("10.0.0.2",), 1, 1)

@@ -14,6 +14,8 @@ from aisexec.totem.types import RingId
 from tests.twins.assembly import Assembly as Twin
 from tests.twins.packing import Packer
 
+pytestmark = pytest.mark.tier("test")
+
 Delivered = list[tuple[int, bytes]]
 
 

@@ -15,6 +15,8 @@ from aisexec.totem.sequence import MASK
 from aisexec.totem.types import RingId
 from tests.twins import numbering as twin
 
+pytestmark = pytest.mark.tier("test")
+
 
 def packet(draw: random.Random, *, long: bool) -> bytes:
     """Return a random packet. With `long`, it is usually a middle fragment of a message."""

@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from aisexec.totem._packing import NET_MTU_MAX, NET_MTU_MIN, PARTS_MAX, Packer
 from tests.twins.packing import Packer as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 Queued = tuple[bytes, int]
 
 

@@ -14,6 +14,8 @@ from aisexec.totem.sort_queue import SortQueue
 from aisexec.totem.types import RingId
 from tests.twins.sort_queue import SortQueue as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 RING = RingId(1, 40)
 MEMBERS = frozenset((1, 2, 3))
 STARTS = (0, 1, 7, 0x7FFFFF00, 0xFFFFC000, 0xFFFFFF80)

@@ -9,6 +9,8 @@ import pytest
 from aisexec.totem.timers import Timer, Timers
 from tests.twins.timers import Timers as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.mark.parametrize("seed", range(30))
 def test_same_deadlines(seed: int) -> None:

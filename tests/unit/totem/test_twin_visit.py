@@ -17,6 +17,8 @@ from aisexec.totem.stack import Totem
 from aisexec.totem.types import Broadcast, Broadcasts, Configuration, Unicast
 from tests.twins import visit
 
+pytestmark = pytest.mark.tier("test")
+
 NODES = (1, 2, 3)
 GROUP = b"g"
 

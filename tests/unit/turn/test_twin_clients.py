@@ -43,6 +43,8 @@ from tests.fuzz.targets.ipc_server import Client
 from tests.harness.requests import Memory, join_request, mcast_request
 from tests.harness.simulated import FAST
 
+pytestmark = pytest.mark.tier("test")
+
 GROUP = b"twins"
 ROUNDS_MAX = 3000
 LOCAL_GET = REQUEST_HEADER.pack(RequestHeader(cpg.CpgRequest.LOCAL_GET, REQUEST_HEADER.size))

@@ -30,6 +30,8 @@ from tests.unit.services.ckpt.support import (
     overwrite_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture
 def ring() -> Ring:
@@ -148,6 +150,7 @@ def broken(message: bytes, chance: random.Random) -> bytes:
     return bytes(mutable[: chance.randint(0, len(mutable))] if chance.random() < 0.3 else mutable)
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)
@@ -168,6 +171,7 @@ def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed
     assert agree(ring.nodes)
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_malformed_messages_leave_all_nodes_in_agreement(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)

@@ -8,6 +8,8 @@ from aisexec.services.precedence import QuorateChange
 from aisexec.totem.types import RingId
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 
+pytestmark = pytest.mark.tier("test")
+
 ID = m.CheckpointId(1, 2)
 TAG = (3, 4)
 COMMON = "01000000 03000000 0200000000000000 0400000000000000"

@@ -21,6 +21,8 @@ from tests.unit.services.ckpt.support import (
     overwrite_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 SECOND = 10**9
 
 

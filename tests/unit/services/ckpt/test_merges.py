@@ -10,6 +10,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.sa import TIME_END
 from tests.unit.services.ckpt.support import ATTRIBUTES, CkptNode, Program, Ring
 
+pytestmark = pytest.mark.tier("test")
+
 LASTING = ATTRIBUTES._replace(retention_duration=TIME_END)
 
 

@@ -25,6 +25,8 @@ from tests.unit.services.ckpt.support import (
     overwrite_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 
 def cluster(*nodeids: int) -> tuple[Ring, list[CkptNode]]:
     nodes = [CkptNode(nodeid, 10.0) for nodeid in nodeids]

@@ -22,6 +22,8 @@ from tests.unit.services.ckpt.support import (
     overwrite_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 SECOND = 10**9
 
 
@@ -400,6 +402,7 @@ def test_number_of_tombstones_is_limited() -> None:
     assert len(one.ckpt.registry.tombstones) == CKPT_TOMBSTONES_MAX
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_after_any_history_all_nodes_agree_and_leak_nothing(seed: int) -> None:
     """Clients write, open, close, unlink and exit while nodes are partitioned, merge, fail and restart."""

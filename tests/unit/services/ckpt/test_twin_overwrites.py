@@ -13,6 +13,8 @@ from aisexec_ipc.layouts import ckpt as layouts
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
 from tests.unit.services.ckpt.support import ATTRIBUTES, EVERYTHING, CkptNode, Program, Ring
 
+pytestmark = pytest.mark.tier("test")
+
 KEYS = (b"", b"a", b"another", b"missing")
 SMALL = ATTRIBUTES._replace(checkpoint_size=9000, max_section_size=6000)
 ONE = ATTRIBUTES._replace(max_sections=1)
@@ -84,6 +86,7 @@ def run_workload(seed: int) -> list[object]:
     return results
 
 
+@pytest.mark.tier("ci", from_seed=1)
 @pytest.mark.parametrize("seed", range(15))
 def test_compiled_and_python_handlers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ours = run_workload(seed)

@@ -16,6 +16,8 @@ from aisexec_ipc.layouts import evt
 from aisexec_ipc.layouts.evt import EvtFilterType, EvtOpenFlag, EvtRequest
 from tests.unit.services.evt.support import BOTH, EVERYTHING, Cluster, FakeClient, pack, publish_request
 
+pytestmark = pytest.mark.tier("test")
+
 PATTERNS = (b"", b"a", b"ab", b"b")
 FAST_PATHS = ("EventMessages", "EventRequests", "EventTaking")
 LIMITS = {"queue_events": u32(12), "queue_bytes": u32(20_000), "clients_bytes": u32(40_000)}
@@ -95,6 +97,7 @@ def run_workload(seed: int) -> list[object]:
     return output
 
 
+@pytest.mark.tier("ci", from_seed=1)
 @pytest.mark.parametrize("seed", range(20))
 def test_fast_path_matches_the_python_handlers(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ours = run_workload(seed)

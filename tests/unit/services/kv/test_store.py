@@ -31,6 +31,7 @@ def refusal(store, operation):
     return caught.value.error
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(5))
 def test_old_revisions_read_like_snapshots(seed, monkeypatch):
     monkeypatch.setattr(history, "HISTORY_EVENTS_MAX", 30)

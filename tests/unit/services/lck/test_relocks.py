@@ -185,6 +185,7 @@ def random_run(seed: int) -> list[object]:
     return [*received, node.context.answers, node.context.events, node.lck.counters()]
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_compiled_and_python_handlers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     compiled = random_run(seed)

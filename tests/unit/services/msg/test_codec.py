@@ -14,6 +14,8 @@ from aisexec.services.msg.queue import Opener
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgThresholds
 
+pytestmark = pytest.mark.tier("test")
+
 QUEUE = Key(2, 9)
 OPENER = Opener(QUEUE, 11, 12)
 ATTRIBUTES = MsgAttributes((1, 2, 3, 4), 5, 1)

@@ -12,6 +12,8 @@ from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
 from tests.unit.services.msg.support import FakeClient, Node, Ring, attributes, pack, send_request
 
+pytestmark = pytest.mark.tier("test")
+
 OK = CsError.OK
 
 

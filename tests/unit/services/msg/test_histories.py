@@ -9,6 +9,8 @@ import pytest
 from tests.unit.services.msg.histories import World
 from tests.unit.services.msg.support import MsgContext
 
+pytestmark = pytest.mark.tier("test")
+
 STEPS = 300
 
 CHOICES = list(product(("agreed", "safe"), ("later", "first"), ("go", "wait")))
@@ -26,6 +28,7 @@ def test_acknowledged_message_is_queued_or_was_read(
         world.check()
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize(
     ("seed", "crashes", "why"),
     [

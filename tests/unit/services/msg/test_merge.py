@@ -33,6 +33,8 @@ from tests.unit.services.msg.support import (
     wait_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 OK = CsError.OK
 
 

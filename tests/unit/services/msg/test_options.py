@@ -27,6 +27,8 @@ from tests.unit.services.msg.support import (
     wait_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 OK = CsError.OK
 
 

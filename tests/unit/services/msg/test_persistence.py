@@ -12,6 +12,8 @@ from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOpenFlag
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Service:
     """A writable durable service whose journal is a dictionary."""
@@ -60,6 +62,7 @@ def imitate_merge(draw, table):
             area.messages, area.first = type(area.messages)(kept), 0
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_journal_matches_the_queues_after_random_changes(seed):
     draw, table, service = random.Random(seed), Table(), Service()

@@ -6,6 +6,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgRequest
 from tests.unit.services.msg.support import FakeClient, Node, Ring
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.mark.parametrize(("is_purged", "left"), [(False, [b"old"]), (True, [])])
 def test_merge_restores_a_lost_message_unless_it_was_purged(is_purged: bool, left: list[bytes]) -> None:

@@ -24,6 +24,8 @@ from tests.unit.services.msg.support import (
     wait_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 OK, TIMEOUT = CsError.OK, CsError.TIMEOUT
 
 

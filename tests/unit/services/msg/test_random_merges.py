@@ -8,6 +8,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag
 from tests.unit.services.msg.support import FakeClient, Node, Ring, split
 
+pytestmark = pytest.mark.tier("test")
+
 
 class RandomMerges:
     def __init__(self, seed):

@@ -23,6 +23,8 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import SECOND, FakeClient, Node, Ring, pack, split
 from tests.unit.services.msg.test_persistence import Service, content
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Worker(FakeClient):
     """A client that has opened the work queue `q`."""
@@ -170,6 +172,7 @@ def test_messages_decode_whole_and_not_truncated(message):
         m.unpack(function, packed[:-1])
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
     draw, table, service = random.Random(seed), Table(), Service()
