@@ -34,7 +34,7 @@ def as_just_started(node: Node, monkeypatch: pytest.MonkeyPatch, hostname: str =
     monkeypatch.setattr(node, "command", lambda: command)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("transport", ["udpu", variant("udp"), "knet"])
 @pytest.mark.parametrize("hostname", ["", "node1"], ids=["by its address", "by its name"])
 def test_daemon_waits_for_its_address_after_boot(
@@ -86,6 +86,7 @@ print("sent")
 SERVICES = ["cfg", "ckpt", "clm", "cmap", "cpg", "evs", "evt", "quorum", "votequorum"]
 
 
+@pytest.mark.tier("ci")
 def test_clients_wait_for_the_daemon(new_cluster: NewCluster) -> None:
     node = new_cluster("a")[1]
     programs = {

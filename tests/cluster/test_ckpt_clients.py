@@ -46,6 +46,7 @@ def seen(mapping: ckpt.Mapping, expected: dict[str, bytes]) -> None:
     wait_until(lambda: dict(mapping) == expected, TIMEOUT, lambda: f"{dict(mapping)} is {expected}")
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("mode", ["data", "threads", "closing"])
 def test_c_library(ring: Cluster, mode: str) -> None:
     assert ring[1].run([compiled("ckpt_client"), mode], timeout=60) == "== end\n"

@@ -102,6 +102,7 @@ def test_open_notification_does_not_hide_queued_events(handles: list[evt.Handle]
     assert not readable(handle)
 
 
+@pytest.mark.tier("ci")
 def test_several_threads_share_the_events(handles: list[evt.Handle]) -> None:
     """Some threads take only a few events at a time."""
     handle = handles[0]

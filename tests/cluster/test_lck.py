@@ -303,6 +303,7 @@ def run_and_read(node: Node, *arguments: str) -> tuple[int, str]:
     return job.returncode, out + errors
 
 
+@pytest.mark.tier("ci")
 def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
     """The nodes' clocks differ by some seconds. Nodes that skip the job print nothing."""
     done = tmp_path / "done"
@@ -315,11 +316,13 @@ def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
     assert run_and_read(ring[3], *other) == (0, ""), "that is something else"
 
 
+@pytest.mark.tier("ci")
 def test_job_that_exits_like_a_missing_program_still_runs_once(ring: Cluster) -> None:
     line = ["--no-wait", "typo", "--", "sh", "-c", "exit 127"]
     assert [run_and_read(ring[nodeid], *line)[0] for nodeid in (1, 2)] == [127, 75]
 
 
+@pytest.mark.tier("ci")
 def test_missing_program_is_reported_even_if_the_lock_is_held(ring: Cluster, tmp_path: Path) -> None:
     """The node must not take the lock, or the other nodes would skip the job."""
     (tmp_path / "plain").touch()

@@ -156,6 +156,7 @@ def test_next_reader_continues_after_a_killed_reader(ring: Cluster, handles: lis
         assert [queue.get(TIMEOUT).data for _ in range(2)] == [b"second", b"third"]
 
 
+@pytest.mark.tier("ci")
 def test_interrupted_calls_lose_no_message(ring: Cluster, handles: list[msg.Handle]) -> None:
     one = handles[0]
     one.open("q", create=True).close()

@@ -7,11 +7,15 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT
 from tests.harness.wait import wait_until
+
+pytestmark = pytest.mark.tier("ci")
 
 FOLDER = ROOT / "libais" / "ocf" / "bin"
 SERVICE = """

@@ -7,6 +7,7 @@ import random
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
+from tests.conftest import variant
 from tests.fuzz.target import load, names, regressions
 
 EXAMPLES = {
@@ -24,9 +25,10 @@ SEEDS = 6
 MUTATIONS = 9
 SLOW = ("config_files", "executive_ring")
 """The targets that get only a third of the seeds and mutations."""
+LONG = ("totem_operational", "totem_recovery")
 
 
-@pytest.mark.parametrize("name", names())
+@pytest.mark.parametrize("name", [variant(name, tier="ci") if name in LONG else name for name in names()])
 def test_target_survives_seeds_and_their_mutations(name: str) -> None:
     target = load(name)
     rng = random.Random(name)
@@ -42,6 +44,7 @@ def test_target_survives_seeds_and_their_mutations(name: str) -> None:
         target.fuzz(data)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", names())
 def test_target_survives_generated_inputs(name: str) -> None:
     target = load(name)

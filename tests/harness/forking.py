@@ -7,6 +7,7 @@ shares. Tests of the start itself or of memory use are therefore marked `execute
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import select
@@ -78,6 +79,13 @@ class Server:
                 stdout=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno()],
             )
+        atexit.register(self._close)
+
+    def _close(self) -> None:
+        """Wait for the server, so that `time` counts the CPU time of its children."""
+        self._channel.shutdown(socket.SHUT_RDWR)
+        self._channel.close()
+        self._process.wait()
 
     def ask(self, request: Mapping[str, object], streams: Sequence[int] = ()) -> int:
         """Send a request and return the answer, which is a process id or an exit status."""

@@ -391,6 +391,7 @@ def test_several_threads_share_a_handle(node: StockNode) -> None:
                 assert long.split(b" ", 2)[2] == bytes([sender]) * 1_100_000
 
 
+@pytest.mark.tier("ci")
 def test_flood_is_throttled_and_loses_nothing(node: StockNode) -> None:
     count = 20_000
     with node.handle(retry_for=TIMEOUT) as handle:

@@ -83,6 +83,7 @@ COMMANDS: list[list[str]] = [
 ]
 
 
+@pytest.mark.tier("ci")
 def test_quorumtool_output_matches_corosync(pair: Pair) -> None:
     for cluster in pair:
         node = cluster[1]

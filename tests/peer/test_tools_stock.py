@@ -145,6 +145,7 @@ SETTING = [
 ]
 
 
+@pytest.mark.tier("ci")
 def test_setting_and_deleting_keys(node: Node, tmp_path: Path) -> None:
     binary = tmp_path / "binary"
     binary.write_bytes(bytes(range(256)))
@@ -252,6 +253,7 @@ def test_links_and_nodes(node: Node) -> None:
     same(node, commands)
 
 
+@pytest.mark.tier("ci")
 def test_reload(node: Node) -> None:
     """Reload a valid file and an invalid one."""
     reloads = [[CFG, "-R"], [CFG, "--reload"]]
@@ -465,6 +467,7 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     assert cluster[2].wait() == cluster[3].wait() == 0
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", [CMAP, CFG, CPG])
 def test_help_names_every_option_of_stock(name: str, new_cluster: NewCluster) -> None:
     node = new_cluster("s")[1]

@@ -69,6 +69,7 @@ def happens(nodes: list[Node], side: Side) -> bool:
     return all(ballot_of(node).quorate is side.quorate for node in nodes)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("feature", [name for name in FEATURES if name != "device"])
 def test_prediction_matches_votequorum(feature: str, tmp_path: Path) -> None:
     """Random nodes are partitioned from random clusters after random histories."""

@@ -51,6 +51,7 @@ def test_mutation_is_detected(name: str) -> None:
             first_detection(name, [CHECKERS[check]], [check])
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("shown", [name for name in SHOWS if "," in name])
 def test_mutation_is_detected_in_its_further_plan(shown: str) -> None:
     name = shown.partition(",")[0]
@@ -92,6 +93,7 @@ def test_mutations_are_fully_reverted() -> None:
     assert run(plan).history.records == before
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("service", SHOWS)
 def test_small_plans_pass_without_mutations(service: str) -> None:
     result = run(SHOWS[service])

@@ -40,6 +40,7 @@ def test_other_arguments_are_refused(arguments: list[str]) -> None:
         Options(["--dev", *arguments])
 
 
+@pytest.mark.tier("ci")
 def test_unsuitable_directories_are_refused_and_left_unchanged(directory: Path) -> None:
     (directory / "notes").write_text("mine")
     assert "holds other files" in refusal(directory)

@@ -107,6 +107,7 @@ SAME = [
 ]
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.skipif(STOCK is None, reason="corosync is not installed (apt install corosync)")
 @pytest.mark.parametrize("arguments", SAME, ids=" ".join)
 def test_behaviour_matches_corosync_keygen(arguments: list[str], tmp_path: Path) -> None:

@@ -107,6 +107,7 @@ def test_a_missing_compiler_is_named_by_its_package(tmp_path: Path) -> None:
     assert not any(tmp_path.rglob("*.so"))
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("machine", "described"),
     [
@@ -171,6 +172,7 @@ def c_programs() -> Iterator[object]:
                 yield pytest.param(text, id=page.stem)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("text", list(c_programs()))
 def test_programs_in_the_manual_compile(text: str, tmp_path: Path) -> None:
     (tmp_path / "program.c").write_text(text)

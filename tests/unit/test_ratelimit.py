@@ -43,6 +43,7 @@ def test_memory_is_bounded_and_no_key_is_allowed_twice_per_interval(steps: list[
         assert len(limit._entries) <= 9
 
 
+@pytest.mark.tier("ci")
 def test_bad_frames_from_spoofed_senders_do_not_flood_log() -> None:
     stats = Stats()
     anomalies = Anomalies(stats)

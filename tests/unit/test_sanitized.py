@@ -37,6 +37,7 @@ def faulty(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return library
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_sanitizers_detect_planted_faults(fault: str, faulty: Path, tmp_path: Path) -> None:
     call, report = FAULTS[fault]

@@ -74,6 +74,7 @@ gevent.sleep(0.01)
 """
 
 
+@pytest.mark.tier("ci")
 def test_restart_signal_is_seen_before_simultaneous_sigterm() -> None:
     """systemd sends SIGTERM right after the restart signal, and a busy process sees both at once."""
     command = [sys.executable, "-c", SIGNALS]
@@ -90,6 +91,7 @@ print(*{{line.split("/")[-1].split(".so")[0] for line in open("/proc/self/maps")
 """
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("transport", ["udp", "udpu", "knet"])
 def test_unused_libraries_are_not_loaded(transport: str, tmp_path: Path) -> None:
     """Everything that is mapped is locked in memory."""

@@ -140,6 +140,7 @@ def test_bytes_never_raise(data: bytes) -> None:
     assert len(problems.found) <= SYNTAX_ERRORS_MAX + 1 + data.count(b"{")
 
 
+@pytest.mark.tier("ci")
 @given(st.lists(st.one_of(LINES, st.binary(max_size=12)), max_size=60))
 def test_likely_lines_never_raise(lines: list[bytes]) -> None:
     data = b"\n".join(lines)

@@ -33,6 +33,7 @@ def test_values_are_converted_and_record_their_line() -> None:
     assert values.one("quorum").value("last_man_standing_window") == 10000
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("key", "text", "reason"),
     [

@@ -164,6 +164,7 @@ def test_unwritable_state_directory_is_logged(env: Setup) -> None:
     assert "Can't store blackbox file: No such file or directory" in env.log_text()
 
 
+@pytest.mark.tier("ci")
 def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     script = """
         import sys

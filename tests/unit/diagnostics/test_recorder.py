@@ -163,6 +163,7 @@ def test_truncated_recording_returns_complete_records(recorder: FlightRecorder) 
         assert [r.text for r in recording.records] == [r.text for r in whole[: len(recording.records)]]
 
 
+@pytest.mark.tier("ci")
 def test_only_header_corruption_is_fatal(recorder: FlightRecorder) -> None:
     for n in range(150):
         recorder.record("CPG", NOTICE, f"number {n} " + "z" * (n % 50))

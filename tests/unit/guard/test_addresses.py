@@ -81,6 +81,7 @@ def known(network, family):
     return found and found[1]
 
 
+@pytest.mark.tier("ci")
 def test_neighbours_learn_a_moved_address_at_once(network, guards, family):
     first, second = guards
     one, two, _ = network.hosts.values()
@@ -94,6 +95,7 @@ def test_neighbours_learn_a_moved_address_at_once(network, guards, family):
     assert answers(network, family)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_address_in_use_on_another_host_is_refused(network, guards, family):
     first, second = guards
     assert add(first, family) == ""
@@ -111,6 +113,7 @@ def both_add(guards, family):
     return [guard.expect(Addressed).problem == "" for guard in guards]
 
 
+@pytest.mark.tier("ci", after=1)
 def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, family):
     for _ in range(5):
         assert sorted(both_add(guards, family)) == [False, True]
@@ -118,6 +121,7 @@ def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, famil
             remove(guard, family)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, guards, family):
     network.unplug(2)
     assert both_add(guards, family) == [True, True]
@@ -130,12 +134,14 @@ def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, gu
     assert answers(network, family)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_statically_configured_address_is_refused(network, guards, family):
     own = {4: network.hosts[1].address + "/24", 6: "fd00:77::1/64"}[family]
     error = guards[0].call(AddAddress, "web", own, "", answer=Addressed).problem
     assert "already has it on eth0" in error
 
 
+@pytest.mark.tier("ci")
 def test_address_is_announced_repeatedly_and_on_request(network, guards, family):
     def mislead():
         network.hosts[3].ip(
@@ -157,6 +163,7 @@ def test_address_is_announced_repeatedly_and_on_request(network, guards, family)
     assert answers(network, family)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_address_is_removed_when_the_lease_expires(network, guards, family):
     first = guards[0]
     first.send(Lease(soon(60)))
@@ -166,6 +173,7 @@ def test_address_is_removed_when_the_lease_expires(network, guards, family):
     assert not has(network.hosts[1], family)
 
 
+@pytest.mark.tier("ci")
 def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, family):
     first = guards[0]
     first.send(Lease(soon(3)))
@@ -176,6 +184,7 @@ def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, f
     wait_until(lambda: not has(network.hosts[1], family), TIMEOUT, "the kernel has removed it")
 
 
+@pytest.mark.tier("ci", after=1)
 def test_next_guard_removes_a_leftover_address(network, guards, family):
     first = guards[0]
     assert add(first, family) == ""
@@ -185,12 +194,14 @@ def test_next_guard_removes_a_leftover_address(network, guards, family):
     assert not has(network.hosts[1], family)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_address_is_removed_when_the_executive_exits(network, guards, family):
     assert add(guards[0], family) == ""
     guards[0].close()
     assert not has(network.hosts[1], family)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("address", "device", "why"),
     [
@@ -212,6 +223,7 @@ def test_address_on_a_named_device_gets_a_subnet_route(network, guards):
     assert "192.0.2.0/24" in network.hosts[1].ip("route", "show"), "others there can be reached"
 
 
+@pytest.mark.tier("ci")
 def test_own_reply_from_a_second_interface_is_no_conflict(network, guards):
     host = network.hosts[1]
     network.switch.ip("link", "add", "second", "type", "veth", "peer", "name", "eth9", "netns", host.name)

@@ -49,6 +49,7 @@ def test_directory_and_limits_are_applied(guard, tmp_path):
     assert output.splitlines() == [str(tmp_path), "64", "128", "unlimited"]
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("identity", "why"),
     [

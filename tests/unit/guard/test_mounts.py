@@ -165,6 +165,7 @@ def test_cleanup_command_marked_last_runs_after_the_unmount(machine):
     assert (first.read_text(), last.read_text()) == ("0\n", "32\n")
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("who", ["executive", "guard"])
 def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
     assert machine.mount() == ""
@@ -195,6 +196,7 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     assert last.read_text() == "32\n"
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.alone
 def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
     """The guard does not wait for the writer, and leaves the disk as a power failure would."""

@@ -41,6 +41,7 @@ def is_frozen(pid):
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
 
 
+@pytest.mark.tier("ci")
 def test_renewal_thaws_and_refusal_kills(guard):
     pid = start(guard, ["true"])
     guard.send(AllowPause(3600.0, is_fenced=True))
@@ -55,6 +56,7 @@ def test_renewal_thaws_and_refusal_kills(guard):
     assert not alive(pid)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("cleanup", "seconds"), [(["true"], 3600.0), ([], 0.3)])
 def test_unfenced_resource_or_missing_renewal_stops_everything(guard, cleanup, seconds):
     pid = start(guard, cleanup)

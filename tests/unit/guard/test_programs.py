@@ -92,11 +92,13 @@ def background(guard, script):
     return int(run(guard, f"{script} >&- & echo $!", keeps=True).output)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_run_reports_exit_status_and_output(guard):
     assert run(guard, "echo one; echo two >&2; exit 3")[1:] == (3, False, "one\ntwo")
     assert run(guard, "kill -USR1 $$").status == -signal.SIGUSR1
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("kind", [Run, Start])
 @pytest.mark.parametrize(
     ("program", "why"),
@@ -123,6 +125,7 @@ def test_missing_interpreter_is_distinguished_from_a_missing_script(guard, tmp_p
     assert "the interpreter in its #! line does not exist" in problem
 
 
+@pytest.mark.tier("ci", after=1)
 def test_command_that_times_out_is_killed_with_its_descendants(guard):
     word = str(uuid.uuid4())
     began = time.monotonic()
@@ -152,6 +155,7 @@ def test_program_exit_is_reported_with_its_last_output(guard):
     assert guard.expect(Ended) == Ended(number, 1, "no such port")
 
 
+@pytest.mark.tier("ci", after=1)
 def test_program_that_ignores_sigterm_is_killed_after_the_timeout(guard):
     _, pid = start_and_wait(guard, "trap '' TERM; while :; do sleep 1000; done")
     began = time.monotonic()
@@ -182,6 +186,7 @@ def test_program_gets_time_to_handle_sigterm(guard, tmp_path):
     assert bye.exists()
 
 
+@pytest.mark.tier("ci", after=1)
 def test_program_already_asked_to_stop_gets_no_sigterm(guard, tmp_path):
     got_sigterm = tmp_path / "begged"
     _, pid = start_and_wait(guard, f"trap 'echo >{got_sigterm}' TERM; sleep 1000 & wait; wait")
@@ -203,6 +208,7 @@ def test_stopping_an_unknown_component_succeeds(guard):
     assert guard.call(Stop, "other", 1, answer=Stopped).problem == ""
 
 
+@pytest.mark.tier("ci", after=1)
 def test_cleanup_command_runs_on_stop_lease_expiry_and_guard_restart(guard, tmp_path):
     """The file stands for a resource outside the guard's process tree, such as a systemd unit."""
     elsewhere = tmp_path / "elsewhere"
@@ -223,6 +229,7 @@ def test_cleanup_command_runs_on_stop_lease_expiry_and_guard_restart(guard, tmp_
     assert not elsewhere.exists()
 
 
+@pytest.mark.tier("ci", after=1)
 def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_path):
     """systemd removes the empty cgroups of the executive's unit after the executive has died."""
     files = [tmp_path / str(number) for number in range(20)]
@@ -252,6 +259,7 @@ def test_stop_does_not_wait_for_a_process_that_the_cleanup_command_killed(guard,
     assert guard.call(Stop, "db", 50 * TIMEOUT, answer=Stopped).problem == ""
 
 
+@pytest.mark.tier("ci", after=1)
 def test_failed_cleanup_command_is_retried_after_the_others(guard, tmp_path):
     """The files stand for a volume and the file system on it, each managed by its own agent."""
     below, above = tmp_path / "below", tmp_path / "above"
@@ -264,6 +272,7 @@ def test_failed_cleanup_command_is_retried_after_the_others(guard, tmp_path):
     assert not below.exists()
 
 
+@pytest.mark.tier("ci", after=1)
 def test_output_flood_does_not_delay_other_requests(guard, tmp_path):
     go = tmp_path / "go"
     number = start(guard, shell(f"yes all work & sleep 0.5; {awaits(go)}; kill $!; exit 1"), "noisy")
@@ -309,6 +318,7 @@ def test_all_programs_are_killed_when_the_executive_exits(guard):
     assert not any(map(alive, pids))
 
 
+@pytest.mark.tier("ci", after=1)
 def test_all_programs_are_killed_when_the_lease_expires(guard):
     guard.send(Lease(soon(60)))
     _, pid = start_and_wait(guard, "trap '' TERM; sleep 1000 & wait")
@@ -355,6 +365,7 @@ def test_lease_expiry_is_not_reported_when_nothing_runs(guard):
     assert guard.call(Stop, "web", TIMEOUT, answer=Stopped).problem == ""
 
 
+@pytest.mark.tier("ci")
 def test_renewed_lease_does_not_expire(guard):
     pid = background(guard, "sleep 1000")
     until = time.monotonic() + 2.5
@@ -427,6 +438,7 @@ def test_process_moved_to_a_login_cgroup_still_belongs_to_its_component(guard, t
     remove_cgroup(session)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("dies", ["guard", "parent", "executive"])
 def test_no_process_survives_the_death_of_guard_parent_or_executive(guard, tmp_path, dies):
     pids = [daemonise(guard, tmp_path), start_and_wait(guard, "sleep 1000 & wait")[1]]
@@ -437,6 +449,7 @@ def test_no_process_survives_the_death_of_guard_parent_or_executive(guard, tmp_p
     wait_until(lambda: not any(map(alive, pids)), TIMEOUT, "all have ended")
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.alone
 def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard):
     word = str(uuid.uuid4())
@@ -456,6 +469,7 @@ def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard)
     assert time.monotonic() - began < TIMEOUT / 4
 
 
+@pytest.mark.tier("ci", after=1)
 def test_next_guard_kills_the_leftovers_of_a_killed_guard(guard):
     pid = background(guard, "setsid sleep 1000")
     _, program = start_and_wait(guard, "sleep 1000 & wait")
@@ -481,6 +495,7 @@ def test_remove_cgroup_leaves_ordinary_directories_alone(tmp_path):
     assert (tmp_path / "empty").exists()
 
 
+@pytest.mark.tier("ci", after=1)
 def test_restarted_executive_probes_only_after_the_running_action_has_finished(guard, tmp_path):
     gate, promoted = tmp_path / "gate", tmp_path / "promoted"
     os.mkfifo(gate)
@@ -514,6 +529,7 @@ def test_start_that_is_still_running_is_killed_before_the_cleanup(guard, tmp_pat
     assert guard.call(Stop, "fs", TIMEOUT, answer=Stopped).problem == ""
 
 
+@pytest.mark.tier("ci", after=1)
 def test_failed_cleanup_is_repeated_without_waiting_for_another_service(guard, tmp_path):
     """The volume can stop only after the file system. The other service stops only after both."""
     volume, files, tried = (tmp_path / name for name in ("volume", "files", "tried"))
@@ -529,6 +545,7 @@ def test_failed_cleanup_is_repeated_without_waiting_for_another_service(guard, t
     assert not [text for text in guard.notices if "timed out" in text]
 
 
+@pytest.mark.tier("ci")
 def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard, tmp_path):
     """The retry would send Clean again after new work has started."""
     stuck = tmp_path / "stuck"

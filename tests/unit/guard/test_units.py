@@ -164,6 +164,7 @@ def test_cancelled_start_stops_the_unit(guard, systemd):
     wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.calls, 20, "the call")
 
 
+@pytest.mark.tier("ci")
 def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called):
     systemd.units[WEB].state = "active"
     watch(guard)

@@ -543,6 +543,7 @@ def test_open_follows_the_data_path_in_the_header(base: str) -> None:
     ring.close()
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("sysv", [False, True])
 def test_forked_child_leaves_its_parents_ring_alone(base: str, sysv: bool, semaphore_id: int) -> None:
     ring = create_ring(base, 12328, semaphore_id=semaphore_id if sysv else -1)

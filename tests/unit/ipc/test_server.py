@@ -570,6 +570,7 @@ def poke_at_random(rng: random.Random, fd: int) -> None:
         os.ftruncate(fd, rng.choice([0, 4096, 8300]))
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_random_garbage_does_not_affect_other_clients(world: World, seed: int) -> None:
     rng = random.Random(seed)
@@ -1134,6 +1135,7 @@ def resident_kib() -> int:
     raise AssertionError("no VmRSS in /proc/self/status")
 
 
+@pytest.mark.tier("ci")
 def test_two_hundred_connections_leave_nothing(world: World) -> None:
     def round_of(count: int) -> None:
         before = len(world.toy.closed_ids)

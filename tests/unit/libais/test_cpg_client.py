@@ -397,6 +397,7 @@ def test_close_is_visible_to_the_daemon(executive: ScriptedExecutive, connection
     assert executive.rings[0].ref_count == 0
 
 
+@pytest.mark.tier("ci")
 def test_child_process_may_not_use_the_connection(
     executive: ScriptedExecutive, connection: Connection
 ) -> None:
@@ -421,6 +422,7 @@ def test_child_process_may_not_use_the_connection(
     assert RESPONSE_HEADER.unpack(connection.call(REQUEST)).error == CsError.OK
 
 
+@pytest.mark.tier("ci")
 def test_parent_exit_is_detected_while_a_child_lives(executive: ScriptedExecutive) -> None:
     connection = executive.connect()
     reader, writer = os.pipe()

@@ -64,6 +64,7 @@ def test_dead_process_is_restarted_with_its_data() -> None:
     assert status == 7
 
 
+@pytest.mark.tier("ci")
 def test_a_silent_process_is_warned_and_then_killed() -> None:
     status, lines = run(
         """
@@ -113,6 +114,7 @@ def test_stopped_monitoring_detects_no_failure() -> None:
     assert run(program) == (5, ["once"])
 
 
+@pytest.mark.tier("ci")
 def test_failing_health_callback_causes_a_restart() -> None:
     status, lines = run(
         """
@@ -170,6 +172,7 @@ def test_invalid_arguments_and_states_raise() -> None:
     assert status == -9
 
 
+@pytest.mark.tier("ci")
 def test_restart_works_under_gevent() -> None:
     pytest.importorskip("gevent")
     status, lines = run(

@@ -106,6 +106,7 @@ def test_token_rotations_are_counted(ring: Ring) -> None:
     assert len({ring.totem(nodeid).ring_id for nodeid in MEMBERS}) == 1
 
 
+@pytest.mark.tier("ci", after=1)
 def test_messages_are_delivered_in_same_order_everywhere(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
     got: dict[int, list[bytes]] = {nodeid: [] for nodeid in MEMBERS}
     for nodeid, driver in ring.drivers.items():
@@ -134,6 +135,7 @@ def test_messages_are_delivered_in_same_order_everywhere(ring: Ring, monkeypatch
         assert ring.counters(nodeid)["stats.srp.mcast_retx"] == 0
 
 
+@pytest.mark.tier("ci", after=1)
 def test_failed_token_send_is_counted_and_retried(ring: Ring) -> None:
     transport: Any = ring.drivers[2]._transport
     good = transport._peers[3]
@@ -163,6 +165,7 @@ def test_duplicate_tokens_are_received_in_one_batch(ring: Ring) -> None:
     assert ring.totem(2).members == tuple(MEMBERS)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_service_timer_fires_during_fast_path(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -181,6 +184,7 @@ def test_service_timer_fires_during_fast_path(
     assert tokens[0] - before < 10
 
 
+@pytest.mark.tier("ci", after=1)
 def test_throttled_clients_resume_when_queue_has_room(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -200,6 +204,7 @@ def test_throttled_clients_resume_when_queue_has_room(
     assert tokens - before < 10
 
 
+@pytest.mark.tier("ci", after=1)
 def test_idle_client_is_not_polled_every_turn(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -226,6 +231,7 @@ def test_idle_client_is_not_polled_every_turn(
         os.close(caller)
 
 
+@pytest.mark.tier("ci", after=1)
 def test_delivery_precedes_token_in_mixed_cluster(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -139,6 +139,7 @@ def test_frames_to_self_are_looped_back(nodes: Nodes) -> None:
     nodes[2].wait(lambda: new_frames(nodes[2]) == [frame(MCAST)])
 
 
+@pytest.mark.tier("ci", after=1)
 def test_node_can_be_removed_and_added_again(nodes: Nodes) -> None:
     transport = nodes[1].transport
     before = nodes[1].settings

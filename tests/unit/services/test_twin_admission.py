@@ -195,6 +195,7 @@ def test_random_requests_behave_the_same(seed: int) -> None:
     assert packets
 
 
+@pytest.mark.tier("ci")
 def test_both_run_out_of_room_at_the_same_message() -> None:
     """Check all sizes against both limits: waiting frames, and room in the queue."""
     for admission in (68, 1 << 20):

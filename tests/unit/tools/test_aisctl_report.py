@@ -70,6 +70,7 @@ corosync.conf:9: nodelist.node[1].fence: /bin/off Zq35 -> /bin/off Zq36: applied
 """
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "saved", [lambda text: text, lambda text: "\ufeff" + text.replace("\n", "\r\n")], ids=["plain", "windows"]
 )

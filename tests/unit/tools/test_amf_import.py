@@ -301,6 +301,7 @@ def test_all_pacemaker_formats_give_the_same_services(run, source):
     assert "s3cret" not in text
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "change",
     [

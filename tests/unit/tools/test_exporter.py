@@ -424,6 +424,7 @@ def serving() -> Iterator[Callable[..., Server]]:
         server.server_close()
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("host", "status"),
     [("localhost:9674", 200), ("127.0.0.1", 200), ("[::1]:1", 200), ("elsewhere.example", 403), ("[", 403)],

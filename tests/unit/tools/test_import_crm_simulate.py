@@ -59,6 +59,7 @@ def known(tmp_path):
     return tmp_path / "cib.xml"
 
 
+@pytest.mark.tier("ci")
 def test_ties_are_no_difference(known):
     assert differences(known, BY_HAND) == []
 
@@ -76,6 +77,7 @@ MISREADS = {
 }
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("misread", MISREADS)
 def test_planted_misread_is_noticed(known, misread):
     right, wrong, expected = MISREADS[misread]

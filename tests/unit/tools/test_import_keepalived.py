@@ -214,6 +214,7 @@ def test_every_convertible_keyword():
     assert "s3cret" not in str(result.as_json())
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(st.data(), st.from_regex(r"zz[a-z_]{1,12}", fullmatch=True))
 def test_report_names_an_unknown_keyword_anywhere(data, word):
@@ -228,6 +229,7 @@ def test_report_names_an_unknown_keyword_anywhere(data, word):
         assert re.search(rf"k.conf:{place + 1}: not converted: {word}", result.amf)
 
 
+@pytest.mark.tier("ci")
 def test_unknown_keyword_or_argument_on_any_line_comments_the_service_out():
     text = EVERYTHING.splitlines()
     unused = text.index("vrrp_script unused {")
@@ -481,6 +483,7 @@ UNREADABLE = {
 }
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("what", UNREADABLE)
 def test_unreadable_input(what):
     with pytest.raises(UnreadableError, match=re.escape(what)):
@@ -506,6 +509,7 @@ def usual_keys() -> list[set[str]]:
     return keys(imported(EVERYTHING))
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(st.sampled_from(PLACES), st.lists(st.sampled_from(FRAGMENTS), min_size=1, max_size=4).map("".join))
 def test_input_cannot_add_lines_or_options(place, text):

@@ -98,6 +98,7 @@ def test_killing_the_wrapper_stops_all_processes(job):
     assert not processes_with(job.word), "they had ended before"
 
 
+@pytest.mark.tier("ci")
 @AS_NOBODY
 def test_killing_an_unprivileged_wrapper_stops_all_processes(job):
     test_killing_the_wrapper_stops_all_processes(job)
@@ -118,6 +119,7 @@ def test_lock_loss_stops_all_processes(job):
     assert not processes_with(job.word)
 
 
+@pytest.mark.tier("ci")
 @AS_NOBODY
 def test_lock_loss_stops_all_processes_without_root(job):
     test_lock_loss_stops_all_processes(job)

@@ -287,6 +287,7 @@ def check_report(text, line):
     assert is_remarked or is_passed_on or is_users_own_word(text), changed
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", SAMPLES)
 def test_report_names_an_unknown_word_in_random_places(name):
     for text, line in random.Random(name).sample(list(insertions(name)), 15):
@@ -312,6 +313,7 @@ def test_xml_that_is_cut_anywhere_is_called_truncated():
         assert "truncated" in refusal(text[:end])
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", ["database.0.10.8.pcs", "database.0.11.9.pcs"])
 def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
     text = SAMPLES[name]
@@ -319,6 +321,7 @@ def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
         assert re.search("truncated|does not name its", refusal(text[:end]))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["rare.crm", "hidden.crm"])
 def test_crmsh_output_that_is_cut_anywhere_is_read_or_refused(name):
     text, refused = SAMPLES[name], set()
@@ -359,6 +362,7 @@ BAD = {
 }  # fmt: skip
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", BAD)
 def test_huge_deep_or_inconsistent_input_is_refused(name):
     make, message = BAD[name]

@@ -69,6 +69,7 @@ def test_incomplete_run_says_so_and_claims_no_figures(
     assert "none found" not in text
 
 
+@pytest.mark.tier("ci")
 def test_report_and_picture_are_produced_within_the_time_limit(
     file: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

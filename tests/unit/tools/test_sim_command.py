@@ -66,6 +66,7 @@ def test_single_run_reports_its_speed(capsys: pytest.CaptureFixture[str]) -> Non
     assert "no violation found" in out
 
 
+@pytest.mark.tier("ci")
 def test_many_runs_in_two_processes(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seeds", "10-13", "--jobs", "2", "--json"]) == OK
     summary = json.loads(capsys.readouterr().out)
@@ -123,6 +124,7 @@ def test_invalid_plan_is_refused(text: str, capsys: pytest.CaptureFixture[str]) 
     assert "bad.plan: " in capsys.readouterr().err
 
 
+@pytest.mark.tier("ci")
 def test_a_plan_repeats_the_run_of_its_seed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seed", "6", "--print-plan"]) == OK
     text = capsys.readouterr().out
@@ -301,6 +303,7 @@ def children(pid: int) -> list[int]:
         return []
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize(("number", "jobs"), [(signal.SIGINT, 2), (signal.SIGTERM, 1)])
 def test_signal_stops_all_worker_processes(number: signal.Signals, jobs: int, tmp_path: Path) -> None:
     """SIGINT as from a terminal, to the whole group; SIGTERM to the command alone."""

@@ -316,6 +316,7 @@ def test_repeated_version_changes_share_one_retry_timer() -> None:
     assert stage.context.alarms.next() == inf
 
 
+@pytest.mark.tier("ci")
 def test_alarms_with_the_same_callback_are_shared_at_the_limit() -> None:
     rung: list[str] = []
     alarms = Alarms()

@@ -172,6 +172,7 @@ def test_messages_decode_whole_and_not_truncated(message):
         m.unpack(function, packed[:-1])
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
@@ -200,6 +201,7 @@ def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
             assert all(persistence.value_of(key) == value for key, value in service.entries.items())
 
 
+@pytest.mark.tier("ci")
 def test_a_million_jobs_stay_within_the_size_and_cost_no_more_each():
     (node,), _ = cluster(1)
     batch = [b"8 bytes."] * 250
