@@ -43,12 +43,14 @@ def node(program: str, rings: Rings, tmp_path: Path) -> Iterator[Node]:
         yield cluster[1]
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_errors_are_as_documented(program: str, node: Node) -> None:
     printed = node.run([compiled(program), str(node.pid)], timeout=60).splitlines()
     assert printed == documented(HEADERS[program])
 
 
+@pytest.mark.tier("ci")
 def test_requests_are_answered_after_the_daemon_resumes(rings: Rings) -> None:
     """lck_errors pauses the daemon during some calls. The requests that follow must still be answered."""
     need("a")

@@ -46,11 +46,13 @@ def seen(mapping: ckpt.Mapping, expected: dict[str, bytes]) -> None:
     wait_until(lambda: dict(mapping) == expected, TIMEOUT, lambda: f"{dict(mapping)} is {expected}")
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("mode", ["data", "threads", "closing"])
 def test_c_library(ring: Cluster, mode: str) -> None:
     assert ring[1].run([compiled("ckpt_client"), mode], timeout=60) == "== end\n"
 
 
+@pytest.mark.tier("ci")
 def test_c_program_survives_a_daemon_restart(ring: Cluster, tmp_path: Path) -> None:
     program = Run(ring[3], tmp_path / "output", "ckpt_client", "orphan")
     program.wait_line("^waiting$")
@@ -161,6 +163,7 @@ def test_waiting_calls_do_not_block_greenlets_or_asyncio_tasks(
     handle.close()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["testckpt", "ckptbench", "ckptbenchth"])
 def test_c_examples(ring: Cluster, name: str, tmp_path: Path) -> None:
     """Each example is compiled with the command in its header comment."""

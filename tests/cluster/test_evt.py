@@ -102,6 +102,7 @@ def test_open_notification_does_not_hide_queued_events(handles: list[evt.Handle]
     assert not readable(handle)
 
 
+@pytest.mark.tier("ci")
 def test_several_threads_share_the_events(handles: list[evt.Handle]) -> None:
     """Some threads take only a few events at a time."""
     handle = handles[0]
@@ -268,6 +269,7 @@ def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
         assert asyncio.run(talk()) == [b"0", b"1", b"2"]
 
 
+@pytest.mark.tier("ci")
 def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem={"token": 400, "token_coefficient": 0}))
     cluster.start()

@@ -16,6 +16,8 @@ from tests.harness.node import ROOT
 from tests.harness.pages import blocks
 from tests.harness.wait import wait_until
 
+pytestmark = pytest.mark.tier("ci")
+
 PROGRAM = ROOT / "libais/examples/webapp.py"
 TIMEOUT = 60.0
 POLL = 0.1

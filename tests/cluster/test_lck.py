@@ -242,6 +242,7 @@ def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewClust
             three.exclusive("disk", timeout=0)
 
 
+@pytest.mark.tier("ci")
 def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
     slow = cluster[3].configuration
@@ -258,6 +259,7 @@ def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_c
         assert lock.lost
 
 
+@pytest.mark.tier("ci")
 def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum={**PROVIDER, "two_node": 1}))
     cluster.start()
@@ -303,6 +305,7 @@ def run_and_read(node: Node, *arguments: str) -> tuple[int, str]:
     return job.returncode, out + errors
 
 
+@pytest.mark.tier("ci")
 def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
     """The nodes' clocks differ by some seconds. Nodes that skip the job print nothing."""
     done = tmp_path / "done"
@@ -315,11 +318,13 @@ def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
     assert run_and_read(ring[3], *other) == (0, ""), "that is something else"
 
 
+@pytest.mark.tier("ci")
 def test_job_that_exits_like_a_missing_program_still_runs_once(ring: Cluster) -> None:
     line = ["--no-wait", "typo", "--", "sh", "-c", "exit 127"]
     assert [run_and_read(ring[nodeid], *line)[0] for nodeid in (1, 2)] == [127, 75]
 
 
+@pytest.mark.tier("ci")
 def test_missing_program_is_reported_even_if_the_lock_is_held(ring: Cluster, tmp_path: Path) -> None:
     """The node must not take the lock, or the other nodes would skip the job."""
     (tmp_path / "plain").touch()
@@ -328,6 +333,7 @@ def test_missing_program_is_reported_even_if_the_lock_is_held(ring: Cluster, tmp
             assert run_and_read(ring[1], "--no-wait", "lacks", "--", program)[0] == status
 
 
+@pytest.mark.tier("ci")
 def test_first_node_to_arrive_runs_the_next_minutes_job(
     ring: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -376,6 +382,7 @@ def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Clu
     job.communicate()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("how", ["pause", "stop"])
 def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
     """The holder's daemon either hangs without reporting the loss, or shuts down cleanly."""
@@ -394,6 +401,7 @@ def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewC
         cluster[1].resume()
 
 
+@pytest.mark.tier("ci")
 def test_command_survives_a_pause_of_its_wrapper(ring: Cluster) -> None:
     job = run(ring[1], "run", "z", "--", "sh", "-c", f"echo; sleep {LEASE + 1.5}")
     job.stdout.readline()

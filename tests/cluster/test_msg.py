@@ -156,6 +156,7 @@ def test_next_reader_continues_after_a_killed_reader(ring: Cluster, handles: lis
         assert [queue.get(TIMEOUT).data for _ in range(2)] == [b"second", b"third"]
 
 
+@pytest.mark.tier("ci")
 def test_interrupted_calls_lose_no_message(ring: Cluster, handles: list[msg.Handle]) -> None:
     one = handles[0]
     one.open("q", create=True).close()
@@ -301,6 +302,7 @@ def test_command_lists_shows_purges_and_unlinks(ring: Cluster, handles: list[msg
     assert (gone.returncode, gone.stderr) == (1, "aisexec-msg: there is no queue 'orders'\n")
 
 
+@pytest.mark.tier("ci")
 def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> None:
     """The messages read just before the crash may be redelivered, ahead of all others."""
     cluster = new_cluster("aaa", FAST)
@@ -323,6 +325,7 @@ def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> No
         assert len(read) - 100 < rest[0] <= len(read)
 
 
+@pytest.mark.tier("ci")
 def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster.start()
@@ -349,6 +352,7 @@ def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluste
             assert mine == list(range(sender.sent))
 
 
+@pytest.mark.tier("ci")
 def test_empty_node_with_the_lowest_id_receives_the_queues(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster[2].start()

@@ -15,6 +15,8 @@ from tests.harness.cluster import prefix
 from tests.harness.node import ROOT
 from tests.harness.pages import blocks
 
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
+
 TUTORIAL = ROOT / "docs" / "programming" / "tutorial.md"
 
 TIMEOUT = 240.0

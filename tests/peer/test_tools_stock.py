@@ -145,6 +145,7 @@ SETTING = [
 ]
 
 
+@pytest.mark.tier("ci")
 def test_setting_and_deleting_keys(node: Node, tmp_path: Path) -> None:
     binary = tmp_path / "binary"
     binary.write_bytes(bytes(range(256)))
@@ -252,6 +253,7 @@ def test_links_and_nodes(node: Node) -> None:
     same(node, commands)
 
 
+@pytest.mark.tier("ci")
 def test_reload(node: Node) -> None:
     """Reload a valid file and an invalid one."""
     reloads = [[CFG, "-R"], [CFG, "--reload"]]
@@ -390,6 +392,7 @@ def test_json(node: Node) -> None:
     assert (failed.status, failed.err) == (1, "Could not kill node (error = CS_ERR_NOT_EXIST)\n")
 
 
+@pytest.mark.tier("ci")
 def test_links_of_knet(new_cluster: NewCluster) -> None:
     """Both tools query corosync nodes here."""
     cluster = new_cluster("ss", Settings(transport="knet"))
@@ -419,6 +422,7 @@ NO_EXECUTIVE = [
 ]
 
 
+@pytest.mark.tier("ci")
 def test_tools_fail_alike_without_a_daemon(new_cluster: NewCluster) -> None:
     stock, ours = (run(new_cluster("s")[1], side, NO_EXECUTIVE) for side in (False, True))
     assert ours == stock
@@ -432,6 +436,7 @@ def test_unauthorised_user_is_refused_alike(node: Node) -> None:
     assert node.running
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [variant("s"), "a"])
 def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(kind * 3)
@@ -462,6 +467,7 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     assert cluster[2].wait() == cluster[3].wait() == 0
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", [CMAP, CFG, CPG])
 def test_help_names_every_option_of_stock(name: str, new_cluster: NewCluster) -> None:
     node = new_cluster("s")[1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "tools")
+PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "aisexec_tools")
 
 BORDER = {
     f"aisexec_ipc.{name}"
@@ -25,11 +25,15 @@ BORDER = {
 
 SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit", "aisexec.version"}
 
+BELOW_SERVICES = {
+    "aisexec.config.types", "aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER,
+}
+
 MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_guard": set(),
     "aisexec_ipc": set(),
     "libais": {"aisexec_ipc"},
-    "tools": {
+    "aisexec_tools": {
         "libais",
         "aisexec.config",
         "aisexec.version",
@@ -58,7 +62,9 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.config", "aisexec.services.fencing.fence_topology", "libais", "aisexec_tools.amf",
     },
     # This command runs the alerts as the daemon does.
-    "aisexec_tools.aisctl.alert": {"aisexec.config", "aisexec.services", "aisexec_guard", "libais", "aisexec_tools.aisctl"},
+    "aisexec_tools.aisctl.alert": {
+        "aisexec.config", "aisexec.services", "aisexec_guard", "libais", "aisexec_tools.aisctl",
+    },
     "aisexec_tools.amf.fence_test": {
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
@@ -86,7 +92,8 @@ MAY_IMPORT: dict[str, set[str]] = {
         f"aisexec_tools.aisctl.{name}": {
             "aisexec.checking", "aisexec.config", "aisexec.host.config_files", "aisexec.keygen",
             "aisexec.net.interfaces", "aisexec.services.configuration.distribution.codec",
-            "aisexec.services.configuration.distribution.limits", "aisexec.services.configuration.distribution.messages",
+            "aisexec.services.configuration.distribution.limits",
+            "aisexec.services.configuration.distribution.messages",
             "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes")
@@ -113,20 +120,18 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.net.settings",
         "aisexec.services.fencing.fence_agents",
         "aisexec.services.fencing.fence_topology",
-        "aisexec.config.types.cluster",
-        "aisexec.services.configuration.definitions.comparison",
-        "aisexec.config.types.lease_length",
-        "aisexec.config.types.options",
-        "aisexec.config.types.quorum",
         "aisexec_guard.identity",
         "aisexec_ipc.votes",
         "aisexec.exit_codes",
         "aisexec.icmap",
     },
     "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec_ipc.ratelimit", "aisexec_ipc.layout"},
-    "aisexec.services": {"aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
-    "aisexec.node": {"aisexec.journal", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
+    "aisexec.config.types": {"aisexec.totem", *SHARED, *BORDER},
+    "aisexec.services.base": BELOW_SERVICES,
+    "aisexec.services": BELOW_SERVICES,
+    "aisexec.node": {"aisexec.services", *BELOW_SERVICES},
     "aisexec_tools.sim": {
+        "aisexec.config.types",
         "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",
         "aisexec.journal",
@@ -166,6 +171,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.host": {
+        "aisexec.config.types",
         "aisexec.turn._environment",
         "aisexec.journal",
         "aisexec.services.base.machine",
@@ -179,6 +185,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.turn": {
+        "aisexec.config.types",
         "aisexec.diagnostics._timing",
         "aisexec.net._transport",
         "aisexec.net.limits",
@@ -268,16 +275,22 @@ SOURCES = {
 COMPILED_IMPORT = re.compile(r"^\s*(?:from [\w.]+ )?c?import (?:\([^)]*\)|[^\n]+)", re.M)
 
 
-@cache
 def imported(module: str) -> tuple[str, ...]:
     """Return the names of the modules that a module imports."""
+    return _parsed(module)[0]
+
+
+@cache
+def _parsed(module: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return all imports of a module, and those that it makes at run time."""
     path = SOURCES[module]
     package = module if path.name == "__init__.py" else module.rpartition(".")[0]
     source = path.read_text()
     if path.suffix == ".pyx":
         found = COMPILED_IMPORT.findall(source)
         source = "\n".join(statement.strip().replace("cimport", "import", 1) for statement in found)
-    return tuple(imports(ast.parse(source), package))
+    tree = ast.parse(source)
+    return tuple(imports(tree, package)), tuple(imports(tree, package, at_run_time=True))
 
 
 def statements(tree: ast.AST, at_run_time: bool) -> Iterator[ast.AST]:
@@ -324,35 +337,45 @@ def upward(names: Iterable[str], entry: str) -> list[str]:
     return [name for name in names if within(name, PACKAGES) and not within(name, allowed)]
 
 
-def reached(module: str) -> dict[str, str]:
-    """Return the project modules that this one imports transitively, each with its importer."""
-    found = {module: module}
-    waiting = [module]
+def reached(modules: Iterable[str]) -> set[str]:
+    """Return these modules and the project modules that they import transitively."""
+    found = set(modules)
+    waiting = list(found)
     while waiting:
         current = waiting.pop()
         for name in imported(current):
             if name in SOURCES and name not in found:
-                found[name] = current
+                found.add(name)
                 waiting.append(name)
     return found
 
 
-@pytest.mark.parametrize("module", sorted(set(SOURCES) - {"aisexec", "tools"}))
-def test_imports_run_downward(module: str) -> None:
-    entry = entry_of(module)
-    assert entry is not None, f"{module} has no entry in MAY_IMPORT: add one that lists what it may import"
-    assert upward(imported(module), entry) == []
+def modules_in(*packages: str) -> list[str]:
+    """Return the modules of these packages. An empty result would make a rule pass without checking."""
+    found = [name for name in SOURCES if within(name, packages)]
+    assert found, f"{packages} has no modules"
+    return found
 
 
-@pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, PURE)))
-def test_pure_packages_do_no_io(module: str) -> None:
-    impure = {
-        f"{name} imports {outside}"
-        for name in reached(module)
-        for outside in imported(name)
-        if outside.split(".")[0] in IO_MODULES
-    }
-    assert impure == set()
+def offenders(modules: Iterable[str], is_forbidden: Callable[[str], bool]) -> str:
+    """Return a line for each import of a forbidden top-level module."""
+    pairs = sorted({(module, name) for module in modules for name in imported(module)})
+    return "\n".join(f"{one} imports {name}" for one, name in pairs if is_forbidden(name.split(".")[0]))
+
+
+def test_imports_run_downward() -> None:
+    found = []
+    for module in sorted(set(SOURCES) - {"aisexec", "aisexec_tools"}):
+        if (entry := entry_of(module)) is None:
+            found.append(f"{module} has no entry in MAY_IMPORT: add one that lists what it may import")
+        else:
+            found += [f"{module} imports {name}" for name in upward(imported(module), entry)]
+    assert not found, "\n".join(found)
+
+
+def test_pure_packages_do_no_io() -> None:
+    found = offenders(reached(modules_in(*PURE)), lambda name: name in IO_MODULES)
+    assert not found, f"a pure package contains or imports these modules:\n{found}"
 
 
 @pytest.mark.parametrize(
@@ -365,26 +388,31 @@ def test_pure_packages_do_no_io(module: str) -> None:
         ("aisexec_guard", "from aisexec_ipc.errors import X"),
         ("aisexec_ipc", "from aisexec.limits import X"),
         ("libais", "import aisexec.config"),
-        ("tools", "from aisexec.loop.driver import Driver"),
+        ("aisexec_tools", "from aisexec.loop.driver import Driver"),
     ],
 )
 def test_an_upward_import_is_found(package: str, source: str) -> None:
     assert upward(imports(ast.parse(source), package), package) != []
 
 
-@pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, ("aisexec.turn",))))
-def test_a_turn_gets_clock_and_sockets_from_outside(module: str) -> None:
+def test_a_turn_gets_clock_and_sockets_from_outside() -> None:
     """The simulator can drive a turn only if this holds."""
-    assert {name.split(".")[0] for name in imported(module)} & IO_MODULES == set()
+    found = offenders(modules_in("aisexec.turn"), lambda name: name in IO_MODULES)
+    assert not found, found
 
 
-@pytest.mark.parametrize("module", sorted(one for one in SOURCES if within(one, ("aisexec_ipc", "libais"))))
-def test_client_library_needs_only_the_standard_library(module: str) -> None:
+def test_client_library_needs_only_the_standard_library() -> None:
     """The packages install these two for the system's Python, without their other dependencies."""
     compiled = {"cpython", "libc", "cython"}
     when_it_is_used = {"gevent", "posix_ipc", "sysv_ipc"}  # test_dependencies.py imports libais without them
-    outside = {name.split(".")[0] for name in imported(module)} - {"aisexec_ipc", "libais"}
-    assert outside - compiled - when_it_is_used <= sys.stdlib_module_names
+    allowed = {"aisexec_ipc", "libais", *compiled, *when_it_is_used, *sys.stdlib_module_names}
+    found = offenders(modules_in("aisexec_ipc", "libais"), lambda name: name not in allowed)
+    assert not found, found
+
+
+def test_every_offender_is_reported() -> None:
+    found = offenders(["aisexec.main", "aisexec.start"], lambda name: name == "os")
+    assert found.splitlines() == ["aisexec.main imports os", "aisexec.start imports os"]
 
 
 def test_imports_of_compiled_modules_are_seen() -> None:
@@ -402,28 +430,20 @@ COMMANDS_OF_SIM = (
 )
 
 
-@pytest.mark.parametrize(
-    "module", sorted({name for name in SOURCES if within(name, ("aisexec_tools.sim",))} - set(COMMANDS_OF_SIM))
-)
-def test_a_simulated_cluster_depends_on_its_plan_alone(module: str) -> None:
+def test_a_simulated_cluster_depends_on_its_plan_alone() -> None:
     """Randomness comes from random.Random(seed), and only the commands do I/O."""
-    outside = {name.split(".")[0] for name in imported(module)}
-    assert outside & (IO_MODULES | {"concurrent", "multiprocessing", "uuid"}) <= {"random"}
+    forbidden = (IO_MODULES | {"concurrent", "multiprocessing", "uuid"}) - {"random"}
+    modules = set(modules_in("aisexec_tools.sim")) - set(COMMANDS_OF_SIM)
+    found = offenders(modules, lambda name: name in forbidden)
+    assert not found, found
 
 
 def test_importing_a_package_has_no_side_effects() -> None:
-    for package in ("aisexec", "tools"):
+    for package in ("aisexec", "aisexec_tools"):
         assert SOURCES[package].read_text() == ""
 
 
 def test_imports_have_no_cycle():
-    graph = {}
-    for module, path in SOURCES.items():
-        if path.suffix == ".pyx":
-            found = set(imported(module))
-        else:
-            package = module if path.name == "__init__.py" else module.rpartition(".")[0]
-            found = set(imports(ast.parse(path.read_text()), package, at_run_time=True))
-        graph[module] = found & SOURCES.keys() - {module}
+    graph = {module: set(_parsed(module)[1]) & SOURCES.keys() - {module} for module in SOURCES}
     TopologicalSorter(graph).prepare()  # This raises CycleError, which names the cycle.
     assert "aisexec.totem.ring" in graph["aisexec.totem.stack"]

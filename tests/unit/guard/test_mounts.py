@@ -15,7 +15,10 @@ from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, soon
 
-pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+]
 
 
 @pytest.fixture(scope="module")
@@ -162,6 +165,7 @@ def test_cleanup_command_marked_last_runs_after_the_unmount(machine):
     assert (first.read_text(), last.read_text()) == ("0\n", "32\n")
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("who", ["executive", "guard"])
 def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
     assert machine.mount() == ""
@@ -192,6 +196,7 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     assert last.read_text() == "32\n"
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.alone
 def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
     """The guard does not wait for the writer, and leaves the disk as a power failure would."""

@@ -2,9 +2,13 @@
 
 import os
 
+import pytest
+
 from aisexec_guard.protocol import DECLARED_TIMEOUT, Clean, Lease, Ran, Run, StopFailed
 from aisexec_guard.record import CLEANUP_TIMEOUT, Record
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
+
+pytestmark = pytest.mark.tier("test")
 
 
 def test_cleanup_gets_the_timeout_that_its_agent_was_told(tmp_path):
@@ -14,6 +18,7 @@ def test_cleanup_gets_the_timeout_that_its_agent_was_told(tmp_path):
         assert record.cleanup_timeout("vm") == seconds
 
 
+@pytest.mark.tier("ci")
 def test_guard_reports_clean_only_after_a_successful_stop(tmp_path):
     guard, stuck = GuardClient(f"stopping-{os.getpid()}", tmp_path / "record"), tmp_path / "stuck"
     stuck.touch()

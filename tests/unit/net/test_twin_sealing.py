@@ -15,6 +15,8 @@ from aisexec.net.limits import KEY_FRAMES_BITS, SILENCE_MAX
 from aisexec.net.sealed_frame import HEADER, OVERHEAD, Purpose
 from tests.unit.net.crypto_support import Nodes, keys
 
+pytestmark = pytest.mark.tier("test")
+
 ALGORITHMS = ("aes128", "aes256", "chacha20", "md5", "sha256", "sha512")
 
 
@@ -126,6 +128,7 @@ def state(sealer: Sealer) -> object:
     return peers, sealer.replies, sealer.counter
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(20))
 def test_random_traffic_matches_single_frame_sealer(seed: int) -> None:
     """Two receivers share a random seed. One opens batches, the other single datagrams."""

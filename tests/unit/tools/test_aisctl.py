@@ -20,6 +20,8 @@ from libais.amf_admin import Entity, Row
 from tests.harness.pages import PAGES, ROOT
 from tests.unit.tools.test_stored import OLD
 
+pytestmark = pytest.mark.tier("test")
+
 CONTEXTS = {context.command_path.removeprefix("aisctl "): context for context in manual.commands()}
 PROSE = ("and", "has", "with")
 """Words that follow `aisctl` in ordinary sentences."""

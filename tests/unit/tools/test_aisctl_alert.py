@@ -19,6 +19,8 @@ from aisexec_tools.aisctl import alert
 from aisexec_tools.aisctl.main import main
 from tests.harness.webhook import serving
 
+pytestmark = pytest.mark.tier("test")
+
 AGENTS = Path("/usr/share/pacemaker/alerts")
 HOSTILE = "$(touch pwned) `touch pwned`; 'x' \"y\""
 

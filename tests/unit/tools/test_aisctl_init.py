@@ -14,6 +14,8 @@ from aisexec_tools.aisctl import config
 from aisexec_tools.aisctl.main import main
 from libais import errors
 
+pytestmark = pytest.mark.tier("test")
+
 NODES = ["alpha=127.0.0.1"]
 
 

@@ -10,6 +10,8 @@ from aisexec_tools.aisctl import report
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.redaction import Redactor
 
+pytestmark = pytest.mark.tier("test")
+
 COROSYNC = """\
 totem {
     cluster_name: demo
@@ -68,6 +70,7 @@ corosync.conf:9: nodelist.node[1].fence: /bin/off Zq35 -> /bin/off Zq36: applied
 """
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "saved", [lambda text: text, lambda text: "\ufeff" + text.replace("\n", "\r\n")], ids=["plain", "windows"]
 )

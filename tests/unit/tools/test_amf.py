@@ -14,6 +14,8 @@ from aisexec_tools.common.health import ClusterHealth, Health, NodeHealth, NodeS
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
 from libais.errors import NotExistError
 
+pytestmark = pytest.mark.tier("test")
+
 ON, OFF = Operational.ENABLED, Operational.DISABLED
 NOW = 1_000_000
 

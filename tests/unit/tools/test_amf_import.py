@@ -11,6 +11,8 @@ from aisexec.config.machine import this_machine
 from aisexec_tools.amf.command import main
 from aisexec_tools.importing.reading import SIZE_MAX
 
+pytestmark = pytest.mark.tier("test")
+
 NODE = """\
     node {{
         nodeid: {0}
@@ -301,6 +303,7 @@ def test_all_pacemaker_formats_give_the_same_services(run, source):
     assert "s3cret" not in text
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     "change",
     [

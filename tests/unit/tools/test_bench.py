@@ -34,6 +34,8 @@ from tests.bench.rounds import Bench, Measured, Record
 from tests.bench.rows import knet_rows, rows, sealed_rows
 from tests.bench.svg import Chart, Line, decades, document, panel, short, steps
 
+pytestmark = pytest.mark.tier("test")
+
 SECOND = 1_000_000_000
 GOOD = Report(messages=1500, window_messages=1000, window_time=2 * SECOND, digest=7, cpu=SECOND // 2)
 

@@ -11,6 +11,8 @@ from aisexec_tools.demo.history import History, Message, check_histories
 from aisexec_tools.demo.kv import Have, Process, Replica, digest, winner
 from libais import cpg
 
+pytestmark = pytest.mark.tier("test")
+
 BOTH = [(1, 10), (2, 20)]
 
 

@@ -40,6 +40,8 @@ from aisexec_tools.monitoring.top.state import COUNTERS, Client, Node, Reading
 from aisexec_tools.monitoring.top.timeline import Event, Timeline
 from libais.quorum import RingId
 
+pytestmark = pytest.mark.tier("test")
+
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "left", ("10.0.0.2",), 3, 1)
 UGLY = '<b onclick="x">\\\n"quoted" \udcff'
@@ -422,6 +424,7 @@ def serving() -> Iterator[Callable[..., Server]]:
         server.server_close()
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("host", "status"),
     [("localhost:9674", 200), ("127.0.0.1", 200), ("[::1]:1", 200), ("elsewhere.example", 403), ("[", 403)],

@@ -10,6 +10,8 @@ from aisexec_tools.common.health import HealthUnavailable, read_health
 from aisexec_tools.compat import state
 from libais.errors import AccessError, InvalidParamError, LibraryError
 
+pytestmark = pytest.mark.tier("test")
+
 
 def failing(error):
     def call(**options):

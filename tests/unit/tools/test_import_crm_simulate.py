@@ -8,11 +8,15 @@ import pytest
 
 from aisexec_tools.importing.accounting import Result, Verdict
 from aisexec_tools.importing.command import convert
+from tests.conftest import variant
 from tests.crm_simulate.compare import differences
 from tests.crm_simulate.generate import NODES, Cib, generate
 from tests.crm_simulate.pacemaker import PROGRAM
 
-pytestmark = pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils")
+pytestmark = [
+    pytest.mark.tier("test"),
+    pytest.mark.skipif(not os.path.exists(PROGRAM), reason="needs pacemaker-cli-utils"),
+]
 
 AMF = """\
 service db {
@@ -55,6 +59,7 @@ def known(tmp_path):
     return tmp_path / "cib.xml"
 
 
+@pytest.mark.tier("ci")
 def test_ties_are_no_difference(known):
     assert differences(known, BY_HAND) == []
 
@@ -72,6 +77,7 @@ MISREADS = {
 }
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("misread", MISREADS)
 def test_planted_misread_is_noticed(known, misread):
     right, wrong, expected = MISREADS[misread]
@@ -103,7 +109,7 @@ def test_new_name_of_a_property_overrides_the_old_one(tmp_path):
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(12), *(pytest.param(range(n, n + 25), marks=pytest.mark.more) for n in range(100, 600, 25))],
+    [range(12), *(variant(range(n, n + 25)) for n in range(100, 600, 25))],
     ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}",
 )
 def test_exact_import_agrees_with_pacemaker(tmp_path, seeds):

@@ -21,6 +21,8 @@ from aisexec_tools.importing.accounting import Outcome, Result, Verdict
 from aisexec_tools.importing.keepalived import import_keepalived, lines, scripts
 from aisexec_tools.importing.reading import UnreadableError
 
+pytestmark = pytest.mark.tier("test")
+
 FILES = Path(__file__).parent / "keepalived_files"
 ADDRESS = "address = 192.0.2.10/24 eth0"
 LINK = {"node_check link-eth0": ["link = eth0", "if_all_fail = stop"]}
@@ -212,6 +214,7 @@ def test_every_convertible_keyword():
     assert "s3cret" not in str(result.as_json())
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(st.data(), st.from_regex(r"zz[a-z_]{1,12}", fullmatch=True))
 def test_report_names_an_unknown_keyword_anywhere(data, word):
@@ -226,6 +229,7 @@ def test_report_names_an_unknown_keyword_anywhere(data, word):
         assert re.search(rf"k.conf:{place + 1}: not converted: {word}", result.amf)
 
 
+@pytest.mark.tier("ci")
 def test_unknown_keyword_or_argument_on_any_line_comments_the_service_out():
     text = EVERYTHING.splitlines()
     unused = text.index("vrrp_script unused {")
@@ -479,6 +483,7 @@ UNREADABLE = {
 }
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("what", UNREADABLE)
 def test_unreadable_input(what):
     with pytest.raises(UnreadableError, match=re.escape(what)):
@@ -504,6 +509,7 @@ def usual_keys() -> list[set[str]]:
     return keys(imported(EVERYTHING))
 
 
+@pytest.mark.tier("ci")
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(st.sampled_from(PLACES), st.lists(st.sampled_from(FRAGMENTS), min_size=1, max_size=4).map("".join))
 def test_input_cannot_add_lines_or_options(place, text):

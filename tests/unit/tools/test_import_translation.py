@@ -25,6 +25,8 @@ from aisexec_tools.importing.command import translate
 from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation import translate_cib
 
+pytestmark = pytest.mark.tier("test")
+
 CASES = Path(__file__).parent / "pacemaker_cases"
 NAMES = ("alpha", "beta", "gamma")
 NODES = "node 1: alpha\nnode 2: beta\nnode 3: gamma\n"
@@ -338,6 +340,7 @@ def test_templates_defaults_and_alerts_are_converted():
     assert result.exit_status == 0
 
 
+@pytest.mark.tier("ci")
 def test_an_unknown_element_or_attribute_is_named_wherever_it_stands():
     elements = len(list(pacemaker_forms.read(everything(), "FILE").walk()))
     for place in range(elements):
@@ -366,6 +369,7 @@ def test_an_unknown_element_or_attribute_is_named_wherever_it_stands():
                 assert "g" in result.left_out, (element.tag, kind)
 
 
+@pytest.mark.tier("ci")
 def test_values_read_back_unchanged_or_are_refused():
     pieces = [
         "\n",
@@ -409,6 +413,7 @@ def test_names_cannot_add_lines(old):
     assert not re.search(r"^[^#\n]*(/bin/false|service evil)", result.amf + result.corosync, re.M)
 
 
+@pytest.mark.tier("ci")
 def test_constraints_that_expand_without_bound_are_refused():
     names = " ".join(f"r{n}" for n in range(500))
     text = "".join(f"primitive {name} systemd:x\n" for name in names.split())

@@ -22,6 +22,8 @@ from aisexec_tools.importing.pacemaker_forms.tree import (
 )
 from aisexec_tools.importing.reading import UnreadableError
 
+pytestmark = pytest.mark.tier("test")
+
 FOLDER = Path(__file__).with_name("pacemaker_forms")
 SAMPLES = {path.name: path.read_text() for path in sorted(FOLDER.iterdir()) if path.suffix != ".md"}
 PRINTED = [name for name in SAMPLES if not name.endswith(".xml")]
@@ -104,7 +106,7 @@ def test_ban_of_resources_that_pcs_does_not_name_leaves_all_services_out():
     assert translate(text, "FILE").left_out == ("db",)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("tool", ["crm", "pcs"])
 @pytest.mark.parametrize("name", ["database", "web", "rare"])
 def test_installed_tool_prints_the_tree_of_the_cib(tool, name, tmp_path):
@@ -285,13 +287,14 @@ def check_report(text, line):
     assert is_remarked or is_passed_on or is_users_own_word(text), changed
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", SAMPLES)
 def test_report_names_an_unknown_word_in_random_places(name):
     for text, line in random.Random(name).sample(list(insertions(name)), 15):
         check_report(text, line)
 
 
-@pytest.mark.more
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", SAMPLES)
 def test_report_names_an_unknown_word_in_every_place(name):
     for text, line in insertions(name):
@@ -310,6 +313,7 @@ def test_xml_that_is_cut_anywhere_is_called_truncated():
         assert "truncated" in refusal(text[:end])
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", ["database.0.10.8.pcs", "database.0.11.9.pcs"])
 def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
     text = SAMPLES[name]
@@ -317,6 +321,7 @@ def test_pcs_output_that_is_cut_before_its_properties_is_refused(name):
         assert re.search("truncated|does not name its", refusal(text[:end]))
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("name", ["rare.crm", "hidden.crm"])
 def test_crmsh_output_that_is_cut_anywhere_is_read_or_refused(name):
     text, refused = SAMPLES[name], set()
@@ -357,6 +362,7 @@ BAD = {
 }  # fmt: skip
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("name", BAD)
 def test_huge_deep_or_inconsistent_input_is_refused(name):
     make, message = BAD[name]

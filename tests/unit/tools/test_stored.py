@@ -17,6 +17,8 @@ from aisexec_tools.common import stored
 from aisexec_tools.common.stored import items, read_backup
 from aisexec_tools.compat import state
 
+pytestmark = pytest.mark.tier("test")
+
 OLD = Path(__file__).parents[2] / "released" / "state-format-1"
 """A backup that release 1.1.0 wrote on one of three nodes."""
 

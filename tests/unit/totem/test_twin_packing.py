@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from aisexec.totem._packing import NET_MTU_MAX, NET_MTU_MIN, PARTS_MAX, Packer
 from tests.twins.packing import Packer as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 Queued = tuple[bytes, int]
 
 
@@ -59,6 +61,7 @@ def message(draw: random.Random, net_mtu: int) -> list[bytes]:
     return [draw.randbytes(size()) for _ in range(draw.randint(0, 5))]
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(40))
 def test_random_streams(seed: int) -> None:
     draw = random.Random(seed)

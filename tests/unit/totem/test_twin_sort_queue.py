@@ -14,6 +14,8 @@ from aisexec.totem.sort_queue import SortQueue
 from aisexec.totem.types import RingId
 from tests.twins.sort_queue import SortQueue as Twin
 
+pytestmark = pytest.mark.tier("test")
+
 RING = RingId(1, 40)
 MEMBERS = frozenset((1, 2, 3))
 STARTS = (0, 1, 7, 0x7FFFFF00, 0xFFFFC000, 0xFFFFFF80)
@@ -52,6 +54,7 @@ class Pair:
         assert self.queue.miss_count == len(self.twin.misses)
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("head", STARTS)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_rings(seed: int, head: int) -> None:

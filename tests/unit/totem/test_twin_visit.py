@@ -17,6 +17,8 @@ from aisexec.totem.stack import Totem
 from aisexec.totem.types import Broadcast, Broadcasts, Configuration, Unicast
 from tests.twins import visit
 
+pytestmark = pytest.mark.tier("test")
+
 NODES = (1, 2, 3)
 GROUP = b"g"
 
@@ -169,6 +171,7 @@ def run_trace(seed: int) -> list[object]:
     return trace
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(15))
 def test_compiled_and_python_visits_give_the_same_trace(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ours = run_trace(seed)

@@ -43,6 +43,8 @@ from tests.fuzz.targets.ipc_server import Client
 from tests.harness.requests import Memory, join_request, mcast_request
 from tests.harness.simulated import FAST
 
+pytestmark = pytest.mark.tier("test")
+
 GROUP = b"twins"
 ROUNDS_MAX = 3000
 LOCAL_GET = REQUEST_HEADER.pack(RequestHeader(cpg.CpgRequest.LOCAL_GET, REQUEST_HEADER.size))
@@ -480,6 +482,7 @@ def finish(side: Side) -> dict[str, object]:
     return side.result()
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(12))
 def test_random_client_activity_gives_the_same_results(seed: int, sides: tuple[Side, Side]) -> None:
     compiled, plain = sides

@@ -37,6 +37,8 @@ from tests.unit.services.data.ckpt.support import (
     overwrite_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 
 @pytest.fixture
 def ring() -> Ring:
@@ -155,6 +157,7 @@ def broken(message: bytes, chance: random.Random) -> bytes:
     return bytes(mutable[: chance.randint(0, len(mutable))] if chance.random() < 0.3 else mutable)
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)
@@ -175,6 +178,8 @@ def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed
     assert agree(ring.nodes)
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_malformed_messages_leave_all_nodes_in_agreement(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)

@@ -9,11 +9,14 @@ import pytest
 from tests.unit.services.data.msg.histories import World
 from tests.unit.services.data.msg.support import MsgContext
 
+pytestmark = pytest.mark.tier("test")
+
 STEPS = 300
 
 CHOICES = list(product(("agreed", "safe"), ("later", "first"), ("go", "wait")))
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("guarantee", "removal", "partition"), CHOICES)
 @pytest.mark.parametrize("crashes", [0, 2])
 def test_acknowledged_message_is_queued_or_was_read(
@@ -26,6 +29,7 @@ def test_acknowledged_message_is_queued_or_was_read(
         world.check()
 
 
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize(
     ("seed", "crashes", "why"),
     [

@@ -30,6 +30,8 @@ from tests.unit.services.data.msg.support import (
     wait_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 OK = CsError.OK
 
 

@@ -24,6 +24,8 @@ from tests.unit.services.data.msg.support import (
     wait_request,
 )
 
+pytestmark = pytest.mark.tier("test")
+
 OK, TIMEOUT = CsError.OK, CsError.TIMEOUT
 
 

@@ -8,6 +8,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag
 from tests.unit.services.data.msg.support import FakeClient, Node, Ring, split
 
+pytestmark = pytest.mark.tier("test")
+
 
 class RandomMerges:
     def __init__(self, seed):
@@ -77,6 +79,7 @@ class RandomMerges:
             node.context.events.clear()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("first", range(0, 120, 40))
 def test_each_partition_holds_exactly_the_messages_it_knows_as_unread(first):
     for seed in range(first, first + 40):

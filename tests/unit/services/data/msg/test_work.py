@@ -23,6 +23,8 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.data.msg.support import SECOND, FakeClient, Node, Ring, pack, split
 from tests.unit.services.data.msg.test_persistence import Service, content
 
+pytestmark = pytest.mark.tier("test")
+
 
 class Worker(FakeClient):
     """A client that has opened the work queue `q`."""
@@ -162,6 +164,8 @@ def test_messages_decode_whole_and_not_truncated(message):
         m.unpack(function, packed[:-1])
 
 
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("ci", from_seed=3)
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
     draw, table, service = random.Random(seed), Table(), Service()
@@ -189,6 +193,7 @@ def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
             assert all(persistence.value_of(key) == value for key, value in service.entries.items())
 
 
+@pytest.mark.tier("ci")
 def test_a_million_jobs_stay_within_the_size_and_cost_no_more_each():
     (node,), _ = cluster(1)
     batch = [b"8 bytes."] * 250

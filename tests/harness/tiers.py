@@ -1,0 +1,71 @@
+"""Reads the mark `tier`, which names the first run that includes a test.
+
+    tier("ci")                  every case
+    tier("ci", after=2)         all cases of a function but the first two
+    tier("ci", from_seed=3)     the cases whose parameter `seed` is 3 or higher
+
+The mark goes on a function, a parameter or a module. The marks of a function and its parameters override the
+module's, and among them the highest tier wins.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import pytest
+
+TIERS = ("quick", "test", "ci", "all")
+"""Each tier includes the ones before it."""
+
+LOWEST = {"unit": "quick", "golden": "quick", "wire": "quick", "drop_in": "all"}
+"""The lowest tier in each folder of tests/, which unmarked tests have. In the other folders it is `test`."""
+
+TESTS = Path(__file__).parents[1]
+MARK = re.compile(r'\btier[(=]"(\w+)"')
+MODULE_MARK = re.compile(r'^pytestmark = (?:\[\n)?.*?\btier\("(\w+)"\)', re.M)
+
+
+def rank_of_folder(path: Path) -> int:
+    """Return the position in `TIERS` of an unmarked test in this file."""
+    folder = path.relative_to(TESTS).parts[0] if path.is_relative_to(TESTS) else ""
+    return TIERS.index(LOWEST.get(folder, "test"))
+
+
+def rank_of_file(path: Path) -> int:
+    """Return a rank that no test in this file is below. This reads the text, because importing is slow."""
+    text = path.read_text(encoding="utf-8")
+    names = MARK.findall(text) if MODULE_MARK.search(text) else ()
+    return max(rank_of_folder(path), min((TIERS.index(name) for name in names if name in TIERS), default=0))
+
+
+def ranks(items: Iterable[pytest.Item]) -> Iterator[int]:
+    """Yield the position in `TIERS` of each test. The tests must be in the order of collection."""
+    cases: Counter[str] = Counter()
+    folders: dict[Path, int] = {}
+    for item in items:
+        function = item.nodeid.partition("[")[0]
+        if item.path not in folders:
+            folders[item.path] = rank_of_folder(item.path)
+        own: list[int] = []
+        inherited: list[int] = []
+        for node, mark in item.iter_markers_with_node("tier"):
+            if _applies(item, cases[function], *mark.args, **mark.kwargs):
+                (own if node is item else inherited).append(TIERS.index(mark.args[0]))
+        yield max([folders[item.path], *(own or inherited)])
+        cases[function] += 1
+
+
+def _applies(item: pytest.Item, case: int, name: str, *, after: int = 0, from_seed: int = -1) -> bool:
+    if name not in TIERS:
+        raise pytest.UsageError(f"{item.nodeid}: the tier {name!r} is not one of {', '.join(TIERS)}")
+    return case >= after and seed_of(item) >= from_seed
+
+
+def seed_of(item: pytest.Item) -> int:
+    """Return the test's integer parameter `seed`, or -1 if it has none."""
+    call = getattr(item, "callspec", None)
+    seed = None if call is None else call.params.get("seed")
+    return seed if isinstance(seed, int) and seed >= 0 else -1
