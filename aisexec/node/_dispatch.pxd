@@ -1,5 +1,5 @@
-from aisexec.services.base._admission cimport MulticastAdmission
-from aisexec.services.base._multicasts cimport Multicasts
+from aisexec.services._admission cimport MulticastAdmission
+from aisexec.services._multicasts cimport Multicasts
 from aisexec.totem._assembly cimport Sink
 
 cdef class Dispatch(Sink):

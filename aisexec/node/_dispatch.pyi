@@ -2,7 +2,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from aisexec.node.sync import Sync
-from aisexec.services.base._admission import MulticastAdmission
+from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.service import Client, Message, Request, Service
 from aisexec.totem.assembly import Sink
 from aisexec.totem.stack import Totem

@@ -5,8 +5,8 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromSt
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
-from aisexec.services.base._admission cimport MulticastAdmission
-from aisexec.services.base._multicasts cimport Multicasts
+from aisexec.services._admission cimport MulticastAdmission
+from aisexec.services._multicasts cimport Multicasts
 from aisexec.totem._assembly cimport Sink
 from aisexec.totem._state cimport CoreState
 

@@ -1,4 +1,4 @@
-from aisexec.services.base._multicasts cimport Multicasts
+from aisexec.services._multicasts cimport Multicasts
 from aisexec.totem._state cimport CoreState
 from aisexec_ipc._event_batch cimport Batches, EventBatch
 

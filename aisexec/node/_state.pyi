@@ -3,7 +3,7 @@ from collections.abc import Callable
 from aisexec.journal.steps import Step
 from aisexec.node.effects import ExecutiveEffect, WriteJournal
 from aisexec.node.sync import Sync
-from aisexec.services.base._multicasts import Multicasts
+from aisexec.services._multicasts import Multicasts
 from aisexec.services.base.service import Client, Service
 from aisexec.totem.core import Core
 from aisexec_ipc._event_batch import Batches

@@ -48,7 +48,7 @@ from aisexec.node.effects import (
 )
 from aisexec.node.rights import Restricted, Rights, may_connect, restrict, rights_of
 from aisexec.node.sync import Sync
-from aisexec.services.base._admission import MulticastAdmission
+from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.links import Links
 from aisexec.services.base.machine import Machine, NoMachine
 from aisexec.services.base.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id

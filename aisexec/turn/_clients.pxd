@@ -1,6 +1,6 @@
 from aisexec.node._dispatch cimport Dispatch
 from aisexec.node._state cimport NodeState
-from aisexec.services.base._admission cimport MulticastAdmission
+from aisexec.services._admission cimport MulticastAdmission
 from aisexec.turn._environment cimport Call, Environment
 from aisexec_ipc._event_batch cimport EventBatch
 from aisexec_ipc._histogram cimport Histogram

@@ -35,7 +35,8 @@ def test_process_namespaces_signals_and_exit_status(new_cluster: NewCluster, how
         tracking.wait(0)
     tracking.kill()
     assert tracking.wait(TIMEOUT) == -signal.SIGKILL
-    refused = node.popen([sys.executable, "-m", "aisexec_tools.amf.command", "--wrong"], stderr=subprocess.PIPE)
+    command = [sys.executable, "-m", "aisexec_tools.amf.command", "--wrong"]
+    refused = node.popen(command, stderr=subprocess.PIPE)
     output, errors = refused.communicate(timeout=TIMEOUT)
     assert (refused.returncode, output) == (os.EX_USAGE, "")
     assert "usage" in errors.lower()

@@ -114,7 +114,7 @@ class LoopedTotem(Totem):
         return True
 
     def _enqueue(self, packet: bytes, guarantee: int) -> None:
-        """Queue the messages that aisexec.services.base._admission gave directly to the packer."""
+        """Queue the messages that aisexec.services._admission gave directly to the packer."""
         fragmented, _, pieces = split(memoryview(packet))
         messages = [bytes(piece) for piece in pieces]
         messages[0] = self._partial + messages[0]

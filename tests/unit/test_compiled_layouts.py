@@ -39,7 +39,8 @@ class Compiled(NamedTuple):
 
 
 def structures() -> Iterator[Compiled]:
-    for path in sorted(path for top in ("aisexec", "ipc") for path in (ROOT / top).rglob("_*.p[yx][xd]")):
+    tops = ("aisexec", "ipc", "tools")
+    for path in sorted(path for top in tops for path in (ROOT / top).rglob("_*.p[yx][xd]")):
         known: dict[str, tuple[list[Place], int]] = {}
         text = path.read_text()
         assert text.count("cdef packed struct") == len(STRUCT.findall(text)), f"{path}: no layout is named"

@@ -416,7 +416,7 @@ def test_every_offender_is_reported() -> None:
 
 
 def test_imports_of_compiled_modules_are_seen() -> None:
-    seen = set(imported("aisexec.services.base._multicasts"))
+    seen = set(imported("aisexec.services._multicasts"))
     assert {"aisexec.totem._assembly", "aisexec_ipc._event_batch", "copy"} <= seen
     assert "aisexec.services.corosync.cpg.joinlist" in seen
     assert "aisexec.totem._wire" in set(imported("aisexec.totem._visit"))

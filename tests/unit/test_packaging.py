@@ -78,7 +78,7 @@ def test_source_distribution_has_all_compiled_sources(tmp_path: Path) -> None:
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
     listed = {ROOT / line for line in (tmp_path / "aisexec.egg-info/SOURCES.txt").read_text().splitlines()}
     patterns = ("*.pyx", "*.pxd", "*.h", "[!_]*.c", "*.map")
-    folders = [ROOT / top for top in ("aisexec", "ipc", "libais")]
+    folders = [ROOT / top for top in ("aisexec", "ipc", "libais", "tools")]
     sources = {path for folder in folders for pattern in patterns for path in folder.rglob(pattern)}
     assert sources - listed == set()
 

@@ -288,7 +288,7 @@ class Service:
         self.heads: dict[int, bytes] = {}
         """The message header for each client that may multicast now, with its size fields set to zero.
 
-        aisexec.services.base._admission uses it to take such a client's requests as a batch.
+        aisexec.services._admission uses it to take such a client's requests as a batch.
         """
 
     @classmethod

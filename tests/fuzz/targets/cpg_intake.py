@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from aisexec.services.base._admission import MulticastAdmission
+from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base.messages import CPG_MCAST, CpgMcast, ExecHeader, GroupName, Source, exec_id
 from aisexec.services.corosync.cpg.joinlist import MCAST, SERVICE
 from aisexec.totem._packing import Packer

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from aisexec.services.base._multicasts import Multicasts
+from aisexec.services._multicasts import Multicasts
 from aisexec.services.base.messages import (
     CPG_MCAST,
     GROUP_SERVICES,

@@ -18,7 +18,7 @@ from aisexec.limits import (
     PENDING_LEAVES_MAX,
     PROCESSES_MAX,
 )
-from aisexec.services.base._multicasts import Multicasts
+from aisexec.services._multicasts import Multicasts
 from aisexec.services.base.calls import request_table, with_client_state
 from aisexec.services.base.messages import (
     CPG_DOWNLIST,
