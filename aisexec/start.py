@@ -42,7 +42,7 @@ from aisexec.node.context import Buffers
 from aisexec.node.executive import Executive
 from aisexec.options import Options
 from aisexec.services.base.programs import Programs
-from aisexec.services.ledger.leases import LEDGER_FILE
+from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
 from aisexec_ipc.addresses import socket_directory

@@ -120,6 +120,10 @@ class ServiceContext:
     def aisexec_members(self) -> frozenset[int]:
         return self._executive.sync.aisexec_members
 
+    @property
+    def previous_release(self) -> frozenset[int]:
+        return self._executive.sync.previous_release
+
     def members_with(self, service: int) -> frozenset[int]:
         return self._executive.sync.members_with(service)
 

@@ -61,10 +61,10 @@ class Offers:
     def update(self) -> None:
         """Send this node's offer if it has changed, and apply the offers of all members."""
         totem, ledger = self._totem, self._ledger
-        if ledger is None or ledger.is_deciding:
+        if ledger is None or ledger.decision.is_deciding:
             return
         settings = totem.core.settings
-        is_offered = settings.early_consensus and ledger.level >= 1 and ledger.members == set(totem.members)
+        is_offered = settings.early_consensus and ledger.members == set(totem.members)
         token_ms = round(settings.token * 1000) if is_offered else 0
         if token_ms != self._sent_ms:
             self._send(token_ms)

@@ -19,6 +19,7 @@ from aisexec.services.base.messages import (
     ARRIVING,
     BARRIER,
     EXEC_HEADER,
+    HAS_CHARTERS,
     SERVICE_BUILD,
     Barrier,
     ExecHeader,
@@ -82,6 +83,8 @@ class Sync(SyncState):
         """True from sending the barrier of the last service until synchronisation completes."""
         self.aisexec_members: frozenset[int] = frozenset()
         """The members that run aisexec and not corosync, according to their service lists."""
+        self.previous_release: frozenset[int] = frozenset()
+        """Those of them that run release 1.4.0."""
         self.serving: frozenset[int] = frozenset()
         """The members that already served clients, and so have the cluster's state. Corosync nodes count."""
         self.came_along: frozenset[int] = frozenset()
@@ -135,7 +138,7 @@ class Sync(SyncState):
         self._barrier = BARRIER.pack(Barrier(ExecHeader(SyncMessage.BARRIER, BARRIER.size), change.ring_id))
         self._members = change.members
         self._received = set()
-        self.aisexec_members = self.serving = frozenset()
+        self.aisexec_members = self.previous_release = self.serving = frozenset()
         self._members_by_service = {}
         self._order = list(self._own)
         self._state = State.BUILDING
@@ -201,6 +204,8 @@ class Sync(SyncState):
         if build.service_list[-len(AISEXEC_MARK) :] == AISEXEC_MARK:
             self.aisexec_members |= {nodeid}
             arriving = build.service_list[-len(AISEXEC_MARK) - 1] == ARRIVING
+            if build.service_list[-len(AISEXEC_MARK) - 2] != HAS_CHARTERS:
+                self.previous_release |= {nodeid}
         if not arriving:
             self.serving |= {nodeid}
         if not self._all_received(nodeid):
@@ -266,8 +271,8 @@ class Sync(SyncState):
         assert self._ring_id is not None
         numbers = tuple(self._own)
         header = ExecHeader(SyncMessage.SERVICE_BUILD, SERVICE_BUILD.size)
-        unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(AISEXEC_MARK) - 1)
-        about_us = 0 if self._host.ready else ARRIVING, *AISEXEC_MARK
+        about_us = HAS_CHARTERS, 0 if self._host.ready else ARRIVING, *AISEXEC_MARK
+        unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(about_us))
         build = ServiceBuild(header, self._ring_id, len(numbers), (*numbers, *unused, *about_us))
         return self._host.multicast_sync(SERVICE_BUILD.pack(build))
 

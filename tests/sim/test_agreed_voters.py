@@ -4,15 +4,15 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
+from aisexec.services.ledger.messages import Claim, Hello, LedgerFile, Record, TermId, Use
 
 from aisexec.icmap import u32
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.voters import VoterSet
 from aisexec.services.ledger import codec, engine, term, voters
-from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim, Hello, LedgerFile, Record, TermId, Use
-from aisexec.services.ledger.voters import VoterSet
 from aisexec_ipc.votes import TieBreaker
 from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define

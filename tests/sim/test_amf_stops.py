@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from aisexec.services.ledger.failed_stops import is_dispensable
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
-from aisexec.services.ledger.failed_stops import is_dispensable
-from aisexec.services.ledger.voters import VoterSet
+from aisexec.services.durable.voters import VoterSet
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import Notified

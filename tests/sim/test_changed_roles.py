@@ -6,16 +6,16 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+from aisexec.services.ledger.leases import Leases
+from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
+from aisexec.services.ledger.succession import is_successor
 
 from aisexec.icmap import u8, u32
 from aisexec.services.corosync.votequorum.counting import VOTES_PREFIX
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
+from aisexec.services.durable.voters import VoterSet, voters
 from aisexec.services.ledger import term
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.leases import Leases
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
-from aisexec.services.ledger.succession import is_successor
-from aisexec.services.ledger.voters import VoterSet, voters
 from aisexec_ipc.layouts import votequorum
 from aisexec_tools.sim.cluster.history import Answered, Violation
 from aisexec_tools.sim.cluster.run import Simulation
@@ -397,7 +397,7 @@ def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_
             node.options = replace(node.options, quorum=quorum, keys=keys)
 
     if not knows_of_two_node:  # quorum that the ledger cannot explain does not pass for an operator's word
-        monkeypatch.setattr("aisexec.services.ledger.voters.is_two_node_set", lambda context: False)
+        monkeypatch.setattr("aisexec.services.durable.voters.is_two_node_set", lambda context: False)
     assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
 
 

@@ -5,14 +5,14 @@ from itertools import cycle
 from unittest.mock import patch
 
 import pytest
+from aisexec.services.ledger.leases import LedgerDisk
+from aisexec.services.ledger.messages import BeginTerm, LastRing
+from aisexec.services.ledger.state import Phase
 
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import u8, u32
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import engine, tie, voters
-from aisexec.services.ledger.leases import LedgerDisk
-from aisexec.services.ledger.messages import BeginTerm, LastRing
-from aisexec.services.ledger.state import Phase
 from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.disk import Disk

@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import pytest
+from aisexec.services.ledger.messages import LedgerFile, Policy, Record, Use
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
+from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger import codec
-from aisexec.services.ledger.messages import LedgerFile, Policy, Record, Use
-from aisexec.services.ledger.policy import POLICY_WARNING_KEY
 from tests.harness.failover import Failover
 from tests.sim.test_ledger import WEB, ledger
 

@@ -5,16 +5,17 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from aisexec.services.ledger.term import Knowledge
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
-from aisexec.services.ledger.control import LEVEL_KEY, WAITING_KEY
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.leases import LEDGER_FILE
-from aisexec.services.ledger.messages import Claim, Use
-from aisexec.services.ledger.term import Knowledge
+from aisexec.services.ledger.explanations import LEVEL_KEY, WAITING_KEY
+from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Answered, Notified

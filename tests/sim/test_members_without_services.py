@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from aisexec.config.types.cluster import NOTHING
-from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
 from aisexec.services.ledger.term import Knowledge
+
+from aisexec.config.types.cluster import NOTHING
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-
-from aisexec.icmap import u8, u32
-from aisexec.services.base.exchange import Exchange
-from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.ledger import engine
-from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.memory import Memory
 from aisexec.services.ledger.messages import Absence, BeginTerm, Hello, Record, TermId
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term
-from aisexec.services.ledger.voters import VoterSet
+
+from aisexec.icmap import u8, u32
+from aisexec.services.base.exchange import Exchange
+from aisexec.services.durable.voters import VoterSet
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.ledger import engine
+from aisexec.services.ledger.engine import Ledger
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse

@@ -8,8 +8,8 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.corosync.votequorum import tie_breaker
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.ledger import state
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse

@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
+from aisexec.services.ledger.term import Ring, begin_term
 
 from aisexec.config.types.lease_length import with_drift
 from aisexec.icmap import text
+from aisexec.services.durable.voters import VoterSet
 from aisexec.services.failover.amf.cluster import sync
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.fencing import fencer as fencing
 from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger import engine, leases, term
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
-from aisexec.services.ledger.term import Ring, begin_term
-from aisexec.services.ledger.voters import VoterSet
 from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster import agents

@@ -93,10 +93,6 @@ class Lease:
         if self._valid:
             self._since = max(self._since, self._context.rotation_began_at)
 
-    def restart(self) -> None:
-        """Restart the lease once all members know it is needed. Until then no node could have taken over."""
-        self._since = max(self._since, self._context.rotation_began_at)
-
     @property
     def seconds(self) -> float:
         """Seconds until the lease expires; 0 if other nodes may already have taken over."""

@@ -93,6 +93,8 @@ the 1 means that the sender checks its configuration file before a reload.
 """
 ARRIVING: Final = 1
 """Value of the word before AISEXEC_MARK while the sender is still starting and serves no clients; else 0."""
+HAS_CHARTERS: Final = 1
+"""Value of the word before that one if the sender's ledger has charters. Release 1.4.0 sends 0."""
 BARRIER = Layout(Barrier, align=8)
 
 # cmap, service 0.

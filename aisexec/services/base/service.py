@@ -86,6 +86,10 @@ class Context(Protocol):
     def aisexec_members(self) -> frozenset[int]:
         """The members that run aisexec and not corosync, this node included."""
 
+    @property
+    def previous_release(self) -> frozenset[int]:
+        """The members that run release 1.4.0, during a rolling upgrade."""
+
     def members_with(self, service: int) -> frozenset[int]:
         """Return the aisexec members that run this service and take part in its synchronisation."""
 

@@ -26,10 +26,11 @@ from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
 from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View, ViewNumber
+from aisexec.services.durable.voters import current_voters
 from aisexec.services.durable.writer import Writer
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import UNLISTED, Claim, Use
-from aisexec.services.ledger.voters import current_voters
+from aisexec.services.ledger.facts import UNLISTED
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, OTHERS, format_nodes
 
@@ -201,9 +202,7 @@ class Durable(Service):
     def on_leaving(self) -> bool:
         """Multicast LEAVE, so that the other nodes need not wait for this one."""
         self._is_leaving = True
-        if self._writer.view is not None:
-            return self.context.multicast([codec.LEAVE])
-        return False
+        return self.context.multicast([codec.LEAVE])
 
     def _on_leave(self, nodeid: int, message: bytes) -> None:
         self._ledger.leave(nodeid, Use.DURABLE)
@@ -213,8 +212,6 @@ class Durable(Service):
             self._on_view_committed()
             self._send_status()
             self._report()
-            if self._writer.view is not None:
-                self._ledger.await_nodes(Use.DURABLE, NO_NODES)  # has the ledger fence the suspects
 
     def on_quorum_changed(self) -> None:
         self._send_status()
@@ -226,11 +223,11 @@ class Durable(Service):
     # ------------------------------------------------------------- sending
 
     def _own_status(self) -> Status:
-        writer, ledger, term = self._writer, self._ledger, self._ledger.term
+        writer, decision = self._writer, self._ledger.decision
         # No other node can have formed a view since this node's, and none can do so now.
-        is_current = self._lineage == ledger.memory.lineage and ledger.claim(Use.DURABLE) is Claim.EVERYTHING
-        is_current &= not self._is_leaving  # rule LEAVE: the others may have resumed without this node
-        off = frozenset(term.absences) - {UNLISTED} if term is not None and is_current else NO_NODES
+        is_current = self._lineage == decision.lineage and decision.is_sole
+        is_current &= not self._is_leaving  # the others may have resumed without this node
+        off = frozenset(decision.absences) - {UNLISTED} if is_current else NO_NODES
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
         return Status(
             replica,
@@ -321,8 +318,9 @@ class Durable(Service):
     def _on_view_committed(self) -> None:
         """Remember the ledger's lineage if this node is a member of the committed view."""
         view, is_committed = self._agreement.view, self._agreement.view_committed
-        if view is not None and is_committed and self.context.nodeid in view.members and self._ledger.term:
-            self._lineage = self._ledger.memory.lineage
+        decision = self._ledger.decision
+        if view is not None and is_committed and self.context.nodeid in view.members and decision.term:
+            self._lineage = decision.lineage
 
     def _on_view(self, view: View, resumes: bool) -> None:
         """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
@@ -344,7 +342,7 @@ class Durable(Service):
 
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
-        if self._ledger.is_deciding or self._status_in_flight:
+        if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
         agreement, nodes = self._agreement, self._awaited
         self._publish(AWAITED_KEY, nodes)

@@ -17,7 +17,7 @@ from collections.abc import Set as AbstractSet
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from aisexec.services.ledger.voters import VoterSet as VoterSet
+from aisexec.services.durable.voters import VoterSet as VoterSet
 
 Nodes = AbstractSet[int]
 NO_NODES: Final = frozenset[int]()

@@ -8,7 +8,7 @@ the wait for the lease.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -88,21 +88,6 @@ class FenceConfig(Topology):
 
 def _cuts_power(level: Level) -> bool:
     return any(device.cuts_power for device in level)
-
-
-class FencePolicy(NamedTuple):
-    """What AMF knows about a node, by its id."""
-
-    is_in_maintenance: Callable[[int], bool] = lambda nodeid: False
-    hosts_services: Callable[[int], bool] = lambda nodeid: True
-    workload: Callable[[int], int] = lambda nodeid: 0
-    """The number of services that the node would lose in a fence race."""
-    stop_time: Callable[[int], float] = lambda nodeid: 0.0
-    """The seconds that the node's services take to stop, by this node's definitions and agents."""
-    unsure_members: Callable[[], Set[int]] = frozenset
-    """The members that have yet to report which services they run."""
-    runs_no_services: Callable[[], bool] = lambda: True
-    """Whether this node knows that no service runs on it."""
 
 
 class Hooks(NamedTuple):

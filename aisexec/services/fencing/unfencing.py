@@ -26,7 +26,6 @@ from aisexec.services.fencing.tasks import (
     has_status,
     problem_of,
 )
-from aisexec.services.ledger.term import Knowledge, Term
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
 CHECK_INTERVAL: Final = 10.0
@@ -45,6 +44,13 @@ class Access(Enum):
     IN_DOUBT = auto()
     """The node had access, but another partition may have fenced it since."""
     CONFIRMED = auto()
+
+
+class Term(NamedTuple):
+    """A term of the ledger. Each term has an object of its own."""
+
+    only_loses_members: bool
+    """True if no other term can lie between this node's last one and this one, and no node has joined."""
 
 
 class LocalServices(NamedTuple):
@@ -67,7 +73,6 @@ class Unfencing:
         self._access = Access.UNKNOWN
         self._failure = ""
         self._term: Term | None = None
-        self._last_term: Term | None = None
         self._term_began_at = 0.0
         self._obstacle = ""
         self._task: Task | None = None
@@ -103,9 +108,9 @@ class Unfencing:
         if term is self._term and obstacle == self._obstacle:
             return
         if term is not None and term is not self._term:
-            if self._access is Access.CONFIRMED and not _only_loses_members(term, self._last_term):
+            if self._access is Access.CONFIRMED and not term.only_loses_members:
                 self._access = Access.IN_DOUBT
-            self._last_term, self._failure, self._term_began_at = term, "", self._context.now
+            self._failure, self._term_began_at = "", self._context.now
         self._term, self._obstacle = term, obstacle
         self._restart()
 
@@ -192,12 +197,6 @@ class Unfencing:
         is_intact = max(context.rotation_began_at, self._term_began_at) >= since
         is_recent = context.now - context.rotation_began_at < token  # the machine may have been paused
         return (len(context.members) == 1 or (is_intact and is_recent)) and not self._obstacle
-
-
-def _only_loses_members(term: Term, last: Term | None) -> bool:
-    """Return True if no other term can lie between these two, and no node has joined."""
-    is_next = last is not None and term.previous == last.id and term.members <= last.members
-    return is_next and term.knowledge is Knowledge.COVERED
 
 
 def _storage(devices: list[Device]) -> set[tuple[str | None, ...]]:

@@ -1,74 +1,56 @@
-"""The ledger service: it exchanges hellos, and begins and ends terms. Its other layers are base classes."""
+"""The ledger service: it collects the facts, decides again after each input, and carries out the decision."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence, Set
+from dataclasses import replace
 from math import ceil, inf
 from typing import ClassVar, Final
 
+from aisexec import icmap
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.icmap import Change
-from aisexec.services.base.lease import configured_lease
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
-from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
-from aisexec.services.corosync.votequorum.counting import (
-    FORCED_RING_KEY,
-    LOWERED_QUORUM_KEY,
-    NO_MAJORITY_KEY,
-    VOTES_PREFIX,
-)
-from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
-from aisexec.services.fencing.fencer import Fencing
-from aisexec.services.fencing.power_status import PowerStatus
-from aisexec.services.fencing.unfencing import Unfencing
-from aisexec.services.ledger import codec, failed_stops
-from aisexec.services.ledger.codec import Function
-from aisexec.services.ledger.leases import Leases
-from aisexec.services.ledger.messages import (
-    UNLISTED,
-    Absence,
-    AnnounceLease,
+from aisexec.services.base.timers import Alarm
+from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.ledger import changes, codec, settings, storage, terms
+from aisexec.services.ledger.charter import Charters, Use
+from aisexec.services.ledger.decision import Decision, decide
+from aisexec.services.ledger.explanations import Explanations
+from aisexec.services.ledger.facts import (
+    NO_TERM,
+    SERVICE,
     BeginTerm,
-    Claim,
+    Change,
     ConfirmOff,
     EndTerm,
-    FailedStop,
+    Facts,
     Hello,
-    LastRing,
-    Record,
-    Stored,
-    TermId,
-    Use,
-)
-from aisexec.services.ledger.own_record import DEVICE_TIMEOUT_KEY, OwnRecord
-from aisexec.services.ledger.state import TAKEOVER_KEYS, Phase
-from aisexec.services.ledger.succession import has_unchangeable_voters, is_successor, may_have_rival
-from aisexec.services.ledger.term import (
-    Knowledge,
+    LedgerMessage,
+    Memory,
     Ring,
-    begin_term,
-    needs_current_tables,
-    suspected_by_witnesses,
-    with_current_tables,
+    Services,
+    Status,
+    StopTimes,
+    TermId,
 )
-from aisexec.services.ledger.voters import VoterSet, most_cautious, voters
-from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
+from aisexec.services.ledger.fences import Fences
+from aisexec.services.ledger.release_140 import Release140
+from aisexec.totem.types import Configuration, RingId
 
 RELOADING_KEY: Final = "config.reload_in_progress"
 
-_SETTINGS: Final = (
-    TWO_NODE_KEY, "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(),
-    "amf.fence", "amf.fence_required", MASTER_WINS_KEY, DEVICE_TIMEOUT_KEY, LOWERED_QUORUM_KEY,
-    FORCED_RING_KEY, RELOADING_KEY,
-)  # fmt: skip
-"""The cmap keys on which this node's record depends. Votequorum changes some at the very end of a reload."""
 
+class Ledger(Service):
+    """The ledger of one node. A service calls `subscribe`, and reads `decision` whenever it is notified."""
 
-class Ledger(OwnRecord):
-    """The ledger of one node. A service calls `subscribe`, and asks again whenever it is called back."""
+    id: ClassVar[int] = SERVICE
+    name: ClassVar[str] = "aisexec ledger"
+    subsystem: ClassVar[str] = "LEDGER"
+    syncs: ClassVar[bool] = True
+    has_provider: ClassVar[bool] = True
+    """False if no quorum provider is configured."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
@@ -76,436 +58,389 @@ class Ledger(OwnRecord):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.fencing = Fencing(context, lambda: self.term is not None, self._on_fenced)
-        self.unfencing = Unfencing(self.fencing.tasks)
-        self._power_status = PowerStatus(context, self.fencing, self._power_status_candidates)
-        self._leases = Leases(context, self._send, self._are_enough_disks, self.update)
-        self._member_fences = failed_stops.MemberFences(context, self.fencing, self.update)
+        self._wish = settings.configured_charter(context)
+        self.facts = facts = Facts(context.nodeid, Memory(storage.doubted(self._wish), has_had_state=False))
+        self.decision = Decision(lease=self._wish.lease_ms / 1000)
+        self.fences = Fences(context, facts, self._send, self._update)
+        self.explain = Explanations(context, facts, self.fences)
+        self.release_140 = Release140(context, facts, self._on_delivered)
+        self.clients_stop_at = -inf
+        """Until when clients on any node, present or not, may use locks that no table shows (rule REPORT)."""
+        self._storage = storage.Storage(context, self._update)
+        self._has_charter = False
+        """False while this node's set is only its own configuration, which a reload may still change."""
+        self._subscribers: list[Callable[[], None]] = []
+        self._unsent: list[bytes] = []
+        self._sent_status: Status | None = None
+        """This node's latest status in the ring, or None before its hello."""
+        self._is_proposing = False
+        """True while a message that this node has sent as the coordinator is in flight."""
+        self._is_broken = False
+        self._ended_at = self._vote_needed_since = 0.0
+        self._timer: Alarm | None = None
+        self._updates_due = 0
 
-    # ------------------------------------------------------------- what other services report
+    # Inputs from other services.
+
+    def subscribe(self, on_change: Callable[[], None]) -> None:
+        """Call `on_change` whenever `decision` has changed."""
+        self._subscribers.append(on_change)
+
+    @property
+    def members(self) -> Set[int]:
+        """The members that have a ledger."""
+        return self.facts.ring.statuses.keys()
+
+    def all_report(self, members: Set[int]) -> bool:
+        """Rule REPORT: return True if these members report what they hold. Otherwise their rows do."""
+        return members <= self.facts.ring.peers.keys()
+
+    def set_services(self, services: Services) -> None:
+        """Take what AMF knows now."""
+        if services != self.facts.services:
+            self.facts.services = services
+            self._update()
 
     def leave(self, nodeid: int, use: Use) -> None:
         """Record, when its leave message is delivered, that a member has given up everything of this kind."""
-        self.memory.clear(nodeid, use)
+        left = self.facts.ring.left
+        left[nodeid] = left.get(nodeid, Use.NONE) | use
 
-    def on_reported(self, nodes: Set[int]) -> None:
-        """Rule REPORT: record that the table shows all services that these members run."""
-        self.memory.reported |= nodes
+    def wait_for_clients(self, until: float) -> None:
+        """Record that clients which have lost their locks may use them until then, a second at most."""
+        self.clients_stop_at = max(self.clients_stop_at, min(until, self.context.now + STOPPING))
 
-    @property
-    def busy_members(self) -> Set[int]:
-        """The members with a ledger whose hello does not say that they run no services."""
-        return {nodeid for nodeid, hello in self._hellos.items() if not hello.runs_no_services}
-
-    def on_unreported(self, nodes: Set[int]) -> None:
-        """Rule REPORT: record that this node has no table of what these members or any absent node run."""
-        memory, term = self.memory, self.memory.term
-        memory.has_complete_tables = False  # rule TABLE: it still votes as a witness, but has no table to win
-        for nodeid in {*nodes, *(() if term is None else (*term.absences, *term.members))}:
-            memory.suspect(nodeid)
-
-    def on_table_changed(self) -> None:
-        """Rule SPLIT: if the ring is splitting, the nodes that have left may have acted on another result."""
-        memory = self.memory
-        for nodeid in self._departed:
-            if nodeid in memory.reported and memory.term_id.ring_seq == self._ring_seq:
-                memory.unreported.pop(nodeid, None)  # its report has ended any doubt about earlier terms
-            memory.suspect(nodeid)
-
-    def on_restart_announced(self, nodeid: int) -> None:
-        """Give a member whose daemon is about to restart one lease of time before it is fenced."""
-        self._restart_deadlines[nodeid] = self.context.now + self._wait_seconds(nodeid)
-
-    # ------------------------------------------------------------- events of this node
+    # Events of this node.
 
     def start(self) -> None:
-        stored = self._leases.load()
-        self._wants_unleased = Use.SERVICES in stored.unleased or self.is_only_node
-        self._stop_ms = stored.stop_ms  # without a digest, because the file may be older than what runs
-        self._leases.want(self._wanted_record())
-        if not self.context.machine.is_first_start:
-            self.memory.clients_stop_at = self.context.now + STOPPING
-        self._configure_unfencing()
-        for key in _SETTINGS:
-            self.context.map.track(key, self._on_key_changed)
-        self.context.map.track(VOTES_PREFIX, self._on_key_changed, prefix=True)
-        self.context.map.track(NO_MAJORITY_KEY, self._on_majority_changed)
+        context, facts = self.context, self.facts
+        self._wish = settings.configured_charter(context)
+        self._storage.load(facts, self._wish)
+        self._has_charter, facts.restricted_at = facts.memory.has_had_state, context.now
+        if not context.machine.is_first_start:  # the clients of the previous daemon are still stopping
+            self.wait_for_clients(inf)
+        for key in (*settings.KEYS, RELOADING_KEY):  # votequorum changes some at the very end of a reload
+            context.map.track(key, self._on_key_changed, prefix=True)
+        self.fences.configure()
+        self._update()
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        self.add_names(new.names)
-        self._on_settings_changed()
-        self.context.call_later(0.0, self.update)  # the subscribers have not seen the reload yet
+        self.fences.configure()
 
-    def _on_key_changed(self, change: Change) -> None:
-        if not self.context.map.number(RELOADING_KEY):
-            self._on_settings_changed()
-            configured = voters(self.context)
-            if self._has_lowered_votes and configured.of(self._members) < configured.needed:
-                self._leases.agreed.needed = self._leases.wanted.needed  # the operator vouches for it
-                self._on_majority_changed(change)
-            self.update()
-
-    def _on_majority_changed(self, change: Change) -> None:
-        if self._phase not in (Phase.EXCHANGING, Phase.EXCHANGED):
-            self._coordinate(is_first=False)
+    def _on_key_changed(self, change: icmap.Change) -> None:
+        if self.context.map.number(RELOADING_KEY):
+            return
+        wish = settings.configured_charter(self.context)
+        # The device's poll timer may outlast a reload that shortens it.
+        self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
+        if not self._has_charter:
+            self.facts.memory = self.facts.memory._replace(charters=storage.doubted(self._wish))
+        self.facts.is_forced = quorum_view(self.context).forced_ring == self.facts.ring.seq > 0
+        self.fences.configure()
+        self.context.call_later(0.0, self._update)  # votequorum has yet to count the votes again
 
     def on_guard_event(self, event: ProgramEvent) -> None:
-        self.fencing.on_guard_event(event)
+        self.fences.fencing.on_guard_event(event)
 
     def on_device_voted(self, votes: bool) -> None:
-        if self._failed_stops and votes != self.memory.has_device_vote:
-            self.context.call_later(0.0, self.update)  # the vote decides whether a member is fenced
-        has_returned = votes and not self.memory.has_device_vote
-        self.memory.on_device_voted(votes, self.context.now)
-        if has_returned and not self._covers(self._members):
-            # Rule BREAK: the absent nodes may have had the vote meanwhile, and may still be counting it.
-            if self.memory.is_ring_intact:
-                self.memory.on_quorum_lost()
-            if self._proposed is not None:
-                self._end_term()
-        if (has_returned or not votes) and self._phase not in (Phase.EXCHANGING, Phase.EXCHANGED):
-            self._coordinate(is_first=False)
+        facts = self.facts
+        if votes != (facts.voted_since < inf):
+            facts.voted_since = self.context.now if votes else inf
+            if not (votes or facts.memory.charters.is_majority(facts.ring.members, with_device=False)):
+                self._vote_needed_since = -inf
+            self._update()
 
     def on_quorum_changed(self) -> None:
+        self.facts.is_quorate = self.context.quorate
         if not self.context.quorate:
-            self.memory.on_quorum_lost()
-        if self._phase not in (Phase.EXCHANGING, Phase.EXCHANGED):
-            self._coordinate(is_first=False)
-        self.update()
+            self._vote_needed_since = -inf
+        self._update()
 
-    # ------------------------------------------------------------- terms
+    def on_leaving(self) -> bool:
+        self.fences.is_leaving = True
+        self._update()
+        return False
 
-    def _coordinate(self, *, is_first: bool) -> None:
-        """On the member with the lowest id, begin or end a term according to its quorum."""
-        context = self.context
-        if context.nodeid != min(self.members, default=None):
+    # Deciding.
+
+    def _update(self) -> None:
+        """Decide, and carry out the decision. A subscriber that changes a fact makes this repeat."""
+        self._updates_due += 1
+        if self._updates_due > 1:
             return
-        may_act = context.quorate and not (self._is_tie_disputed or self._lacks_own_vote)
-        may_act = may_act and not self._lacks_agreed_quorum
-        if may_act and self._proposed is None:
-            begin = self.memory.propose(self._ring_seq, context.wall_time, context.now, self._awaited_lease)
-            has_new_voters = self._has_new_voters or self._may_have_new_voters(is_first=is_first)
-            begin = begin._replace(has_new_voters=has_new_voters, has_lowered_votes=self._has_lowered_votes)
-            self._proposed = begin.term
-            self._send(begin)
-        elif not may_act and (is_first or self._proposed is not None):
-            self._end_term()
+        try:
+            while self._updates_due:
+                self._updates_due = 1
+                self._carry_out(self._decide())
+                self._updates_due -= 1
+        finally:
+            self._updates_due = 0
+
+    def _decide(self) -> Decision:
+        facts = self.facts
+        self._record_times(facts.nodeid, facts.services.times)
+        facts.fenceable = self.fences.with_device(one.nodeid for one in facts.memory.waits)
+        decision = decide(facts, self.context.now)
+        if decision.term is not None:  # neither a reload nor a later term takes a release back
+            waits = tuple(one.wait for one in decision.absences.values())
+            facts.memory = facts.memory._replace(waits=waits, settled=decision.settled)
+        return decision
+
+    def _carry_out(self, decision: Decision) -> None:
+        context, facts = self.context, self.facts
+        if self._has_charter:
+            self._storage.store(facts)
+        status = self._status()
+        if self._sent_status not in (None, status) and facts.ring.is_synchronised:
+            self._sent_status = status
+            self._send(status)
+        self._coordinate(decision)
+        due = [decision.expires_at, self.fences.update(decision), *self._obeyed_at()]
+        for data in self.release_140.update(decision, status, is_synced=self._storage.is_synced):
+            self._submit(data)
+        if self._timer is not None:
+            self._timer.cancel()
+        at = min((time for time in due if context.now < time < inf), default=None)
+        self._timer = None if at is None else context.call_later(at - context.now + 1e-6, self._update)
+        self.explain.publish(decision)
+        self._announce(self.release_140.adjusted(decision))
+
+    def _announce(self, decision: Decision) -> None:
+        if decision != self.decision:
+            self.decision = decision
+            for on_change in self._subscribers:
+                on_change()
+
+    def _obeyed_at(self) -> list[float]:
+        charters = self.facts.memory.charters
+        return [changes.obeyed_at(self.facts, one) for one in charters.each if charters.is_changing]
+
+    def _status(self) -> Status:
+        facts, options = self.facts, self.context.options
+        status = Status(
+            replace(self._wish, unleased=(facts.nodeid,) * facts.services.wants_unleased),
+            0 if options.addresses else options.quorum.expected_votes,
+            self.fences.fencing.config.is_configured,
+            facts.times[facts.nodeid],
+            facts.services.has_failed_stop,
+        )
+        if not (facts.ring.has_term and facts.memory.charters.is_changing):
+            return status
+        obeys = tuple(place for place, at in enumerate(self._obeyed_at()) if at <= self.context.now)
+        return status._replace(stored=facts.ring.changes * self._storage.is_synced, obeys=obeys)
+
+    def _record_times(self, nodeid: int, times: StopTimes) -> None:
+        """Record a node's stop times. Without a digest, it may still run what an earlier amf.conf started."""
+        if not times.digest and nodeid in self.facts.times:
+            times = times._replace(stop_ms=max(times.stop_ms, self.facts.times[nodeid].stop_ms))
+        self.facts.times[nodeid] = times
+
+    def _coordinate(self, decision: Decision) -> None:
+        """On the lowest member, send the next message that the rules call for. One is in flight at a time."""
+        facts, ring, now = self.facts, self.facts.ring, self.context.now
+        if self._is_proposing or self._is_broken or not ring.is_synchronised:
+            return
+        if facts.nodeid != min(ring.peers, default=None):
+            return
+        message: LedgerMessage | None
+        if not ring.has_term:
+            term = TermId(ring.seq, max(self.context.wall_time, facts.memory.term.time + 1) % 2**64)
+            message = terms.begin_term(facts, term, now) or (None if ring.is_decided else EndTerm())
+        elif not terms.keeps_term(facts):
+            message = EndTerm()
+        else:
+            charters = changes.next_change(facts, decision)
+            message = None if charters is None else Change(charters)
+        if message is not None:
+            self._is_proposing = True
+            facts.proposed_at = facts.proposed_at if isinstance(message, EndTerm) else now
+            self._send(message)
+
+    # Messages.
+
+    def _send(self, message: LedgerMessage) -> None:
+        if self.facts.ring.is_synchronised:
+            for data in self.release_140.translated(message):
+                self._submit(data)
+
+    def _submit(self, data: bytes) -> None:
+        if not self._is_broken:
+            self._unsent.append(data)
+            self.on_token_passed()
 
     @property
-    def _lacks_own_vote(self) -> bool:
-        """Rule BREAK: True if quorum may rest on another member's device vote, whose breaks it misses."""
-        has_master = bool(self.context.map.number(MASTER_WINS_KEY))
-        return has_master and not (self.memory.has_device_vote or self._covers(self._members))
+    def wants_token(self) -> bool:
+        return bool(self._unsent)
 
-    @property
-    def _awaited_lease(self) -> float:
-        """The seconds for which a term without this node certainly waits for it."""
-        if self._is_leaving:
-            return 0.0
-        # If the peer may have other voters, rule VOTERS or SUCCESSION makes the term blind.
-        return inf if self.is_two_node else self.lease
-
-    @property
-    def _has_new_voters(self) -> bool:
-        """Rule VOTERS: True if absent nodes may have missed a change of the voters, and have quorum still."""
-        return not self._leases.agreed.may_be_changed_by(self._members, voters(self.context))
-
-    def _may_have_new_voters(self, *, is_first: bool) -> bool:
-        """The same for other members, if quorum may have come from a change since their hellos."""
-        current, exchanged = voters(self.context), {hello.voters for hello in self._hellos.values()}
-        if is_first and self._hellos[self.context.nodeid].voters == current:
-            return False
-        return not all(one.may_be_changed_by(self._members) for one in exchanged - {current})
-
-    @property
-    def _has_lowered_votes(self) -> bool:
-        keys = self.context.map
-        return keys.number(FORCED_RING_KEY) == self._ring_seq and bool(keys.number(LOWERED_QUORUM_KEY))
-
-    def _end_term(self) -> None:
-        self._proposed = None
-        self._send(EndTerm(TermId(self._ring_seq, 0)))
+    def on_token_passed(self) -> None:
+        while self._unsent and self.context.multicast([self._unsent[0]], safe=True):
+            del self._unsent[0]
+        if self._unsent:
+            self.context.want_token()
 
     def messages(self) -> Mapping[int, Message]:
-        table = {
-            int(one): Message(partial(self._on_message, one), codec.TERM_MESSAGE_SIZE) for one in Function
-        }
-        return {**table, Function.HELLO: Message(self._on_hello, codec.HELLO_SIZE)}
+        return {**self.release_140.messages(), codec.FUNCTION: Message(self._on_message, codec.MESSAGE_SIZE)}
 
-    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
-        message = codec.decode(function, data)
-        if message.term.ring_seq != self._ring_seq or sender not in self._hellos:
+    def _on_message(self, sender: int, data: bytes) -> None:
+        self._on_delivered(sender, *codec.decode(data))
+
+    def _on_delivered(self, sender: int, ring_seq: int, message: LedgerMessage | None) -> None:
+        facts, ring = self.facts, self.facts.ring
+        if isinstance(message, Hello):
+            # Every member inherits this time, because the sender may leave before it is over.
+            self.wait_for_clients(self.context.now + message.stopping_ms / 1000)
+        if ring_seq != ring.seq or sender not in ring.members:
             return
-        is_coordinator = sender == min(self.members)
-        match message:
-            case BeginTerm() if is_coordinator:
-                self._on_begin_term(message)
-            case EndTerm() if is_coordinator and self._phase in (Phase.DECIDING, Phase.IN_TERM):
-                self._phase = Phase.NO_TERM
-                self._leases.end_term()
-            case _ if message.term != self.memory.term_id:
+        if isinstance(message, BeginTerm | EndTerm | Change):
+            if sender != min(ring.peers, default=None):
                 return
-            case ConfirmOff(is_running=True):
-                if message.nodeid in self.memory.deadlines:
-                    self.memory.cut_off.add(message.nodeid)
-            case ConfirmOff() if message.nodeid in self.memory.deadlines:
-                self.memory.clear(message.nodeid, Use.ALL)
-                self.memory.confirmed_off.add(message.nodeid)
-                self.known_off.discard(message.nodeid)
-            case AnnounceLease():
-                self._leases.on_announce_lease(sender, message)
-            case Stored():
-                self._leases.on_stored(sender, message)
-            case FailedStop():
-                self._on_failed_stop(sender, message.is_failing)
-        self.update()
+            self._is_proposing = False
+        match message:
+            case Hello(status, memory) if not ring.is_synchronised:
+                ring.statuses[sender] = status
+                self._record_times(sender, status.times)
+                if status.wish is not None:
+                    ring.memories[sender] = memory.shifted(self.context.now)
+            case Status() if sender in ring.statuses:
+                ring.statuses[sender] = message
+                self._record_times(sender, message.times)
+            case BeginTerm():
+                self._on_begin_term(message)
+            case EndTerm():
+                self._vote_needed_since = -inf if ring.has_term else self._vote_needed_since
+                ring.has_term, ring.is_decided = False, not self._is_broken
+            case Change(charters) if facts.has_had_term:
+                self._adopt(charters)
+            case ConfirmOff():
+                self._on_confirm_off(message)
+        if ring.is_synchronised:
+            self._update()
 
     def _on_begin_term(self, message: BeginTerm) -> None:
-        context, memory, hellos = self.context, self.memory, self._hellos
-        reaches_all = self._phase is not Phase.EXCHANGING
-        self._tie.on_begin_term(self._members, reaches_all=reaches_all)
-        ring = self._ring(message)
-        succeeds = is_successor(hellos, ring.members, ring.voters, self._tie.choose)
-        if not ring.is_rivalled and (succeeds or self._is_forced(message, ring.voters)):
-            # Members that miss the message keep their predecessor, so the others can vouch for neither.
-            memory.last_ring = self._as_last_ring() if reaches_all else LastRing()
-        if not self._was_synchronised:
-            memory.forget()  # other members may act in this term, so this node is no witness of an older one
+        facts, ring = self.facts, self.facts.ring
+        if not ring.is_synchronised:
+            # The others may act in a term that this node cannot follow, so it is a witness of none.
+            facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             return
-        has_regained_quorum = memory.term_id.ring_seq == self._ring_seq
-        if has_regained_quorum:  # all members know the same, but for changes of their own records
-            hellos = dict.fromkeys(hellos, self._hello())
-        term = begin_term(message, hellos, ring)
-        continues = memory.begin(term, term.members - self.members, context.now, quorate=context.quorate)
-        if not continues:
-            # Rule PROOF. A proof from this ring's wait for quorum stays valid: see `confirm_off`.
-            self.known_off &= self._off_in_ring
-            self.fencing.cancel_all()
-            self._stop_times.clear()  # absent nodes may have run services by newer definitions
-        self._off_in_ring, self._cut_off_in_term = set(), set()
-        if self._phase is Phase.EXCHANGING:  # the message was delivered in the transitional configuration
-            self._leases.begin_term(term.id, term.records, is_own_known=not has_regained_quorum)
-            self._on_ring_broken()
-            memory.on_members(set())
-            return
-        self._phase, self._failed_stops = Phase.IN_TERM, set()
-        self._member_fences.on_new_term()
-        self._leases.begin_term(term.id, term.records, is_own_known=not has_regained_quorum)
-        for nodeid in sorted(self.known_off):
-            self._send(ConfirmOff(term.id, nodeid))
-        if self._has_failed_stop:
-            self._send(FailedStop(term.id, is_failing=True))
-        if term.knowledge is Knowledge.BLIND and (waits := self.waiting_for(Use.LOCKS)):
-            text = "Absent nodes may hold locks or services that no member knows of"
-            context.log(LOG_NOTICE, f"{text}: waiting for {', and for '.join(waits)}")
+        continues = message.previous == facts.memory.term != NO_TERM
+        facts.lineage += not continues
+        waits = tuple(one for one in message.memory.waits if one.nodeid not in ring.members)
+        self._adopt(message.memory.charters)
+        facts.memory = message.memory._replace(waits=waits).shifted(self.context.now)
+        ring.memories, self._has_charter = {}, True
+        ring.has_term = ring.is_decided = not self._is_broken
+        self._vote_needed_since = inf if facts.is_quorate else -inf
+        for nodeid in sorted(ring.off):  # the coordinator may not have seen them yet
+            self._on_confirm_off(ConfirmOff(facts.memory.term, nodeid))
+        ring.off = set()
+        self.fences.on_term(continues=continues)
 
-    def _ring(self, begin: BeginTerm) -> Ring:
-        wanted = self._leases.wanted
-        # The votes may have changed since the hellos, by a reload or by a node that has joined.
-        voter_set = most_cautious([self._exchanged_voters(), voters(self.context)])
-        has_new_voters = begin.has_new_voters or any(one.has_new_voters for one in self._hellos.values())
-        has_new_voters |= has_unchangeable_voters(self._hellos, self._members)
-        has_rival = may_have_rival(self._hellos, self._members, voter_set, self._tie.choose)
-        return Ring(
-            self._members,
-            self._aisexec_members - self.members,
-            voter_set,
-            Record(wanted.lease_ms, self._two_node_uses, wanted.needed),
-            has_new_voters or (has_rival and not self._is_forced(begin, voter_set)),
-        )
+    def _adopt(self, charters: Charters) -> None:
+        facts = self.facts
+        facts.ring.changes += 1
+        if charters.each != facts.memory.charters.each:
+            facts.restricted_at = self.context.now
+        facts.memory = facts.memory._replace(charters=charters)
 
-    def _is_forced(self, begin: BeginTerm, voter_set: VoterSet) -> bool:
-        """Return True if an operator has lowered the expected votes, and so vouches for the absent nodes."""
-        return begin.has_lowered_votes and voter_set.of(self._members) < voter_set.needed
+    def _on_confirm_off(self, message: ConfirmOff) -> None:
+        facts, ring, (term, nodeid, is_running) = self.facts, self.facts.ring, message
+        if term == NO_TERM and not ring.has_term:
+            ring.off |= {nodeid} - ring.members
+        elif term in (NO_TERM, facts.memory.term) and nodeid not in ring.members:
+            waits = {one.nodeid: one for one in facts.memory.waits}
+            # A node that was added since the term began has no wait, but status and DLM ask for its proof.
+            wait = waits.get(nodeid) or terms.wait_for_member(facts, nodeid, 0.0)._replace(released=Use.ALL)
+            waits[nodeid] = wait._replace(is_cut_off=True) if is_running else wait.with_proof(Use.ALL)
+            facts.memory = facts.memory._replace(waits=tuple(sorted(waits.values())))
+            if not is_running:
+                self.fences.on_confirmed_off(nodeid)
 
-    def _exchanged_voters(self) -> VoterSet:
-        return most_cautious(hello.voters for hello in self._hellos.values())
-
-    # ------------------------------------------------------------- synchronisation
+    # Membership changes and synchronisation.
 
     def on_ring_lost(self) -> None:
-        self._power_status.on_ring_lost()
+        self.fences.power_status.on_ring_lost()
 
     def on_configuration(self, change: Configuration) -> None:
-        self._power_status.cancel()
-        self._phase, self._unsent, self._proposed = Phase.EXCHANGING, [], None
-        self.unfencing.update(None)
-        self._on_ring_broken()
-        self.memory.on_members(set(change.members))
-        self._departed = frozenset(change.left if change.transitional else ())
-        self._lost_at.update(dict.fromkeys(change.left, self.context.ring_ended_at))
-
-    def _on_ring_broken(self) -> None:
-        context, term = self.context, self.memory.term
-        self._leases.end_term()
-        if term is not None and self.memory.is_ring_intact:
-            deadlines = {
-                nodeid: context.ring_ended_at + self._wait_seconds(nodeid) for nodeid in term.members
-            }
-            self.memory.on_ring_broken(context.last_rotation_at, deadlines)
+        """End the term. From the transitional configuration on, members may deliver different messages."""
+        context, facts = self.context, self.facts
+        if not self._is_broken:
+            self._ended_at, self._is_broken = context.ring_ended_at, True
+        facts.ring.has_term = facts.ring.is_decided = False
+        escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
+        facts.memory, self._unsent = facts.memory._replace(escorts=escorts), []
+        self.fences.on_configuration(change)
+        self.decision = self.release_140.adjusted(self._decide())  # the services stop acting by themselves
+        self.fences.update(self.decision)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        if self.memory.term_id.ring_seq != self._ring_seq:
-            self.memory.reported.clear()  # the table of a ring without a term may lose the next merge
-        self._ring_seq, self._members = ring_id.seq, frozenset(members)
-        self._hellos, self._has_sent_hello, self._was_synchronised = {}, False, False
-        for nodeid, absence in self.memory.absences(set(), self.context.now).items():
-            if (
-                nodeid in self._members
-                and absence.is_suspect
-                and not self._was_released(nodeid, absence, Use.SERVICES)
-            ):
-                self.memory.unreported[nodeid] = Absence(
-                    0, is_suspect=True, may_have_acted=absence.may_have_acted
-                )
-        self.memory.on_new_ring(self._members)
-        self._fence_waived -= self._members
-        self.known_off, self._off_in_ring = self.known_off - self._members, set()
-        for nodeid in members:
-            for known in (self._lost_at, self._restart_deadlines, self._stop_times):
-                known.pop(nodeid, None)
-            self.fencing.cancel(nodeid)
-
-    def _hello(self) -> Hello:
-        memory, leases = self.memory, self._leases
-        absences = memory.absences(self._members, self.context.now)
-        for nodeid, absence in list(absences.items()):
-            if self._was_released(nodeid, absence, Use.ALL):
-                absences[nodeid] = absence._replace(may_have_acted=False)
-                # A node that is no longer configured is remembered only while it may hold something.
-                if nodeid != UNLISTED and nodeid not in self.context.options.addresses:
-                    del absences[nodeid]
-        absences |= {nodeid: one for nodeid, one in memory.unreported.items() if nodeid in self._members}
-        return Hello(
-            self._ring_seq,
-            memory.term_id,
-            memory.escorts,
-            leases.has_new_disk,
-            leases.records,
-            absences,
-            self._tie.consents(self._members),
-            memory.has_complete_tables,
-            memory.kept_device_vote,
-            self._stopping_ms,
-            voters(self.context),
-            memory.last_ring,
-            self._policy.runs_no_services(),
-            self._has_new_voters,
-            leases.agreed.lowest_quorum,
-            leases.agreed.has_old_voters(voters(self.context)),
-        )
-
-    @property
-    def _stopping_ms(self) -> int:
-        left = max(self.memory.clients_stop_at, self.lock_clients_stop_at()) - self.context.now
-        return ceil(1000 * max(0.0, min(STOPPING, left)))
+        context, facts = self.context, self.facts
+        if facts.has_had_term:
+            self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
+        known = facts.memory.charters.nodes
+        waits = terms.after_ring(facts, self._ended_at)
+        waits = tuple(one for one in waits if one.nodeid in known or one.released != Use.ALL)
+        facts.memory = facts.memory._replace(waits=waits)
+        facts.ring = Ring(ring_id.seq, frozenset(members))
+        facts.times = {one: times for one, times in facts.times.items() if one in {*known, *members}}
+        facts.is_forced = self._is_broken = self._is_proposing = False
+        self._sent_status = None
+        self.fences.on_new_ring()
+        self.release_140.on_new_ring()
 
     def sync_process(self) -> bool:
-        if not self._has_sent_hello:
-            self._has_sent_hello = self.context.multicast([codec.encode_hello(self._hello())])
-        return self._has_sent_hello
-
-    def _on_hello(self, sender: int, data: bytes) -> None:
-        hello = codec.decode_hello(data)
-        # Every member inherits the time, with or without a term, because the sender may leave before it ends.
-        stops_at = self.context.now + min(STOPPING, hello.stopping_ms / 1000)
-        self.memory.clients_stop_at = max(self.memory.clients_stop_at, stops_at)
-        if (
-            hello.ring_seq == self._ring_seq
-            and self._phase is Phase.EXCHANGING
-            and not self._was_synchronised
-        ):
-            self._hellos[sender] = hello
-            self._leases.agreed.inherit(hello)
+        context, facts = self.context, self.facts
+        if self._sent_status is not None:
+            return True
+        memory = facts.memory._replace(kept_device_vote=facts.voted_since <= self._vote_needed_since)
+        if self.release_140.is_needed:
+            memory = facts.memory = memory._replace(charters=memory.charters._replace(is_doubted=True))
+        stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
+        hello = Hello(self._status(), memory.shifted(-context.now), stopping_ms)
+        facts.proposed_at = context.now
+        if all(context.multicast([one]) for one in self.release_140.hellos(hello)):
+            self._sent_status = hello.status
+        return self._sent_status is not None
 
     def sync_activate(self) -> None:
-        context, hellos, memory = self.context, self._hellos, self.memory
-        self._phase = Phase.EXCHANGED
-        self.with_current_tables = self.with_current_services = frozenset[int]()
-        by_epochs = not context.aisexec_members <= self.members  # a member has no quorum provider
-        for nodeid in suspected_by_witnesses(hellos, memory.term_id, by_epochs=by_epochs):
-            memory.suspect(nodeid)  # rule UNITE: tables are merged even if the ring gets no term
-        differ = needs_current_tables(hellos)
-        if differ and not by_epochs:
-            self.with_current_tables = with_current_tables(hellos, self._exchanged_voters())
-        if not by_epochs:
-            current = self.with_current_tables if differ else hellos.keys()
-            self.with_current_services = frozenset(one for one in current if hellos[one].has_complete_tables)
-        if differ and context.nodeid not in self.with_current_tables:
-            memory.forget()  # rule FORGET
+        ring = self.facts.ring
+        # Rule EMPTY: a corosync node holds nothing, as if it had left cleanly (assumption 5).
+        ring.left |= dict.fromkeys(ring.members - self.context.aisexec_members, Use.ALL)
+        self.release_140.on_hellos()
 
     def on_synchronised(self) -> None:
-        self._phase, self._was_synchronised = Phase.DECIDING, True
-        self._aisexec_members = self.context.aisexec_members
-        self._answers = None
-        self._coordinate(is_first=True)
-        if self.context.quorate and self._lacks_agreed_quorum:
-            self.context.log(
-                LOG_NOTICE,
-                "This partition runs no services and grants no locks, because too few nodes have stored its"
-                " lowered quorum. If the absent nodes are off, lower the expected votes again with"
-                " corosync-quorumtool -e",
-            )
-        elif self.context.quorate and self._is_tie_disputed:
-            self.context.log(
-                LOG_NOTICE,
-                "This half of the cluster runs no services and grants no locks, because a member has"
-                " restarted or knows another tie breaker. If the absent nodes are off, lower the expected"
-                " votes with corosync-quorumtool -e",
-            )
+        self.facts.ring.is_synchronised = True
+        self._update()
 
 
 class NoLedger(Ledger):
-    """The ledger of a node without a quorum provider. Every partition acts, and waits for no other."""
+    """The ledger of a node without a quorum provider. Every ring is a clear term, and waits for no other."""
 
     syncs: ClassVar[bool] = False
     has_provider: ClassVar[bool] = False
 
-    @property
-    def is_deciding(self) -> bool:
-        return False
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._update()
 
-    @property
-    def is_two_node(self) -> bool:
-        return False
-
-    @property
-    def lease(self) -> float:
-        return configured_lease(self.context)
-
-    @property
-    def is_unleased(self) -> bool:
-        return self._wants_unleased
-
-    def claim(self, use: Use) -> Claim:
-        return Claim.EVERYTHING
-
-    def is_released(self, nodeid: int, use: Use) -> bool:
-        return True
-
-    def waiting_for(self, use: Use) -> list[str]:
-        return []
-
-    def set_stop_time(self, seconds: float, digest: int) -> None:
-        """Do nothing, because no node waits for this one."""
-
-    def want_unleased(self, wanted: bool) -> None:
-        self._wants_unleased = wanted
-
-    def confirm_off(self, nodeid: int) -> bool:
-        return True
-
-    def update_fencing(self) -> None:
-        """Do nothing, because no node is awaited."""
+    def _update(self) -> None:
+        is_only_node = self.context.options.addresses.keys() == {self.context.nodeid}
+        kept = Use.ALL if is_only_node else Use.NONE
+        decision = Decision(False, True, None, Use.ALL, Use.ALL, may_hold=True, kept=kept)
+        unleased = kept | (Use.SERVICES if self.facts.services.wants_unleased else Use.NONE)
+        lease = settings.configured_charter(self.context).lease_ms / 1000
+        self._announce(decision._replace(lease=lease, unleased=unleased, inherited=unleased))
 
     def start(self) -> None:
-        """Do nothing, because there is no ledger file."""
+        self.context.map.track("runtime.config.totem.", lambda change: self._update(), prefix=True)
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        self.add_names(new.names)
+        self._update()
 
-    def on_synchronised(self) -> None:
-        """Do nothing, because there are no terms."""
+    def on_configuration(self, change: Configuration) -> None:
+        self.fences.on_configuration(change)
+
+    def on_ring_lost(self) -> None:
+        """Do nothing, because no node is fenced."""
 
     def messages(self) -> Mapping[int, Message]:
-        return dict.fromkeys(Function, Message(lambda sender, data: None, 0))
+        return dict.fromkeys(range(codec.FUNCTION + 1), Message(lambda sender, data: None, 0))

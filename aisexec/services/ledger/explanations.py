@@ -1,108 +1,156 @@
-"""What a partition is waiting for, and what it would wait for if a member were lost."""
+"""What a partition is waiting for, and what it would wait for if a member were lost. Nothing is decided here.
+
+The texts are for operators, so they use none of the design's terms.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Set
+from typing import Final
 
-from aisexec.config.types.lease_length import takeover_time
+from aisexec.icmap import text, u32
+from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
-from aisexec.services.corosync.votequorum.device import MASTER_WINS_KEY
-from aisexec.services.ledger import failed_stops
-from aisexec.services.ledger.messages import (
-    UNLISTED,
-    Record,
-    Use,
-)
-from aisexec.services.ledger.release import ReleaseRules
+from aisexec.services.fencing.policy_warning import PolicyWarning
+from aisexec.services.ledger import changes, settings
+from aisexec.services.ledger.charter import Use, united
+from aisexec.services.ledger.decision import Absence, Decision, judge
+from aisexec.services.ledger.facts import UNLISTED, Facts
+from aisexec.services.ledger.fences import Fences
+from aisexec.services.ledger.terms import wait_for_member
+from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.health import Release
 
+WAITING_KEY: Final = "runtime.aisexec.waiting_for"
+LEVEL_KEY: Final = "runtime.aisexec.protocol_level"
 
-class Explanations(ReleaseRules):
-    """The layer of `Ledger` that the log, `why` and `what-if` read. Nothing is decided here."""
+
+class Explanations:
+    """The ledger as the log, `status`, `why` and `what-if` read it."""
+
+    def __init__(self, context: Context, facts: Facts, fences: Fences) -> None:
+        self._context = context
+        self._facts = facts
+        self._fences = fences
+        self._logged: object = None
+        self._policy_warning = PolicyWarning(context)
+
+    def publish(self, decision: Decision) -> None:
+        """Update the cmap keys, and log once why a ring that has quorum does nothing."""
+        context, ring = self._context, self._facts.ring
+        names = " ".join(map(self._fences.name_of, decision.awaited(Use.ALL))) if decision.term else "quorum"
+        level = 2 if ring.peers.keys() == ring.statuses.keys() else 1
+        for key, value in ((WAITING_KEY, text(names)), (LEVEL_KEY, u32(level))):
+            if context.map.get(key) != value:
+                context.map.set(key, value)
+        if not decision.is_deciding:
+            policies = {nodeid: settings.fence_policy(ring.statuses[nodeid]) for nodeid in ring.peers}
+            members = {self._fences.name_of(one): policies[one] for one in sorted(policies) if decision.term}
+            self._policy_warning.update(policies.get(context.nodeid, set()), members)
+        if decision.is_deciding or not context.quorate or self._logged == (ring.seq, decision.term):
+            return
+        if decision.term is None and self._lacking():
+            self._logged = ring.seq, None
+            context.log(LOG_NOTICE, f"Starting and granting nothing: waiting for {self._lacking()}")
+        elif decision.term is not None and Use.LOCKS not in decision.settled:
+            self._logged, waits = (ring.seq, decision.term), ", and for ".join(self.waiting_for(Use.LOCKS))
+            context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
 
     def waiting_for(self, use: Use) -> list[str]:
         """Return what keeps this partition from granting or taking over, as phrases to follow "waiting for".
         """
-        if self.term is None:
-            if not self.context.quorate or self.is_deciding:
-                return ["quorum"]
-            if self._lacks_agreed_quorum:
-                return ["a majority or `corosync-quorumtool -e`, as too few disks have the lowered quorum"]
-            if self._is_tie_disputed:
-                return ["a majority, because the other half may win the tie, too"]
-            if self.context.map.number(MASTER_WINS_KEY):
-                return [f"the quorum device's vote on {self.name_of(min(self.members))}"]
-            return ["quorum"]
-        waits = [self.describe_wait(nodeid, use) for nodeid in sorted(self._blocking(use))]
+        fences, decision, context = self._fences, self._fences.decision, self._context
+        if not context.options.votequorum:
+            return []
+        if decision.term is None:
+            return [(context.quorate and not decision.is_deciding and self._lacking()) or "quorum"]
+        waits = [self.describe_wait(nodeid, use) for nodeid in decision.awaited(use)]
+        if not decision.may_hold:
+            waits.append(f"all nodes to add {fences.name_of(context.nodeid)} to their nodelist")
         if use is Use.SERVICES:
-            waits += (
-                f"{self.name_of(nodeid)} to stop or report the services that it may still run; see its log"
-                for nodeid in sorted(self._policy.unsure_members())
-            )
-            waits += map(self._describe_failed_stop, sorted(self._failed_stops))
-        if use is Use.SERVICES and (self.unfencing.is_pending or self.unfencing.problem):
-            problem = self.unfencing.problem
-            waits.append(f"unfencing of {self.name_of(self.context.nodeid)}" + (problem and f": {problem}"))
+            waits += map(fences.describe_failed_stop, sorted(fences.failed_stops))
+            if (problem := fences.unfencing.problem) or fences.unfencing.is_pending:
+                waits.append(f"unfencing of {fences.name_of(context.nodeid)}" + (problem and f": {problem}"))
         return waits
 
-    def is_awaited(self, nodeid: int) -> bool:
-        """Return True if some service waits for an absent node, so that the ledger has it fenced."""
-        return nodeid in self._all_blocking()
+    def _lacking(self) -> str:
+        """Return which nodes a quorate ring lacks for a term, or "" if one is about to begin."""
+        facts, members = self._facts, self._facts.ring.members
+        charters = united(one.charters for one in (facts.memory, *facts.ring.memories.values()))
+        if charters.is_majority(members, with_device=facts.voted_since <= self._context.now):
+            return ""
+        names = ", ".join(map(self._fences.name_of, sorted(charters.nodes - members)))
+        advice = "if they are off and will stay off, run: corosync-quorumtool -e VOTES"
+        return f"more of the nodes {names}, which may have a majority without this partition; {advice}"
 
     def describe_wait(self, nodeid: int, use: Use) -> str:
         """Return what has to happen before an absent node is released, as a phrase to follow "waiting for".
         """
-        name, now = self.name_of(nodeid), self.context.now
-        if now < self._restart_deadlines.get(nodeid, 0.0):
-            return f"the daemon on {name} to restart"
-        if not self._needs_proof(nodeid, use):
-            seconds = max(0.0, self.memory.deadlines.get(nodeid, now) - now)
-            if not (grace := self._grace(nodeid, use)):
-                return f"the lease of {name} to expire, in {seconds:.1f} s"
-            seconds = max(0.0, self.memory.deadlines.get(nodeid, now) + grace - now)
-            if self._is_reset_certain(nodeid):
-                return f"the watchdog to reset {name}, in {seconds:.1f} s"
-            advice = f"if it is powered off, run: aisctl node confirm-off {name}"
-            return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
+        fences, now = self._fences, self._context.now
+        name, absence = fences.name_of(nodeid), fences.decision.absences.get(nodeid)
+        advice = f"if it is powered off, run: aisctl node confirm-off {name}"
         if nodeid == UNLISTED:
             return "all nodes that expected_votes counts to join once, or for a reload with a lower value"
-        may_fence = self.fencing.config.is_configured and nodeid not in self.memory.cut_off
-        if may_fence and not self._policy.is_in_maintenance(nodeid):
-            return self.fencing.progress(nodeid) or f"fencing of {name}"
-        cause = ", because its fence has cut no power" if nodeid in self.memory.cut_off else ""
-        return f"{name} to rejoin{cause}; if it is powered off, run: aisctl node confirm-off {name}"
+        if fences.is_restarting(nodeid):
+            return f"the daemon on {name} to restart"
+        if absence is None or use not in absence.needs_proof:
+            seconds = 0.0 if absence is None else max(0.0, absence.ends_at(use) - now)
+            if absence is None or absence.ends_at(use) == absence.wait.until:
+                return f"the lease of {name} to expire, in {seconds:.1f} s"
+            if absence.wait.times.reset_ms:
+                return f"the watchdog to reset {name}, in {seconds:.1f} s"
+            return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
+        may_fence = fences.fencing.config.is_configured and not absence.wait.is_cut_off
+        if may_fence and not self._facts.services.is_in_maintenance(nodeid):
+            return fences.fencing.progress(nodeid) or f"fencing of {name}"
+        cause = ", because its fence has cut no power" if absence.wait.is_cut_off else ""
+        return f"{name} to rejoin{cause}; {advice}"
 
-    def _describe_failed_stop(self, nodeid: int) -> str:
-        name, is_removed = self.name_of(nodeid), self._is_to_be_removed(nodeid)
-        fencing = self.fencing.progress(nodeid) or f"fencing of {name}"
-        return failed_stops.describe(
-            name,
-            fencing=fencing if is_removed and self._can_power_off(nodeid) else "",
-            will_reset=is_removed and self._leases.records.get(nodeid, Record()).reset_ms > 0,
-            dispensable=self._is_dispensable(nodeid),
-            storage_only=self._has_fence(nodeid) and not self._can_power_off(nodeid),
-        )
+    # Maintenance.
+
+    @property
+    def can_lift_leases(self) -> bool:
+        """True if the term could commit a charter, as maintenance needs."""
+        facts, decision = self._facts, self._fences.decision
+        if not self._context.options.votequorum:
+            return True
+        wanted = changes.wanted_charter(facts, decision) if decision.term else None
+        return wanted is not None and changes.may_commit(facts, decision, wanted)
+
+    def is_unleased(self, nodeid: int) -> bool:
+        """Return True if a member's services need no lease, or if that is not this ledger's to say."""
+        facts = self._facts
+        return nodeid not in facts.ring.peers or Use.SERVICES in facts.memory.charters.unleased_for(nodeid)
+
+    # Forecasts.
 
     def would_have_term(self, survivors: Set[int], forecast: Forecast) -> bool:
         """Return True if these members could act without the others, given votequorum's forecast for them."""
-        if not self.has_provider:
+        if not self._context.options.votequorum:
             return True
-        is_disputed = forecast.by_tie_breaker and self._tie.is_per_node and not self._tie.consents(survivors)
-        return forecast.quorate and not is_disputed
+        return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
+
+    def _if_lost(self, nodeid: int) -> Absence:
+        """Return an absent node's wait, or the one for a member that is lost now."""
+        known = self._fences.decision.absences.get(nodeid)
+        return known or judge(self._facts, wait_for_member(self._facts, nodeid, self._context.now))
 
     def release_of(self, nodeid: int) -> Release:
         """Return what the release of a node's services waits for. For a member, assume that it is lost."""
-        has_watchdog = self._leases.records.get(nodeid, Record()).reset_ms > 0 and not self.is_two_node
-        will_reset = has_watchdog and nodeid in self._members
-        if not (self.has_provider and self._needs_proof(nodeid, Use.SERVICES, will_reset=will_reset)):
+        fences, facts = self._fences, self._facts
+        if not self._context.options.votequorum:
             return Release.TIME
-        is_enough = self._can_power_off(nodeid) if self._keeps_quorum(nodeid) else self._has_fence(nodeid)
-        may_fence = is_enough and nodeid not in self.memory.cut_off
-        return Release.FENCE if may_fence and not self._policy.is_in_maintenance(nodeid) else Release.OPERATOR
+        absence = self._if_lost(nodeid)
+        if Use.SERVICES not in absence.needs_proof:
+            return Release.TIME
+        # A fence that leaves the node running replaces only a required fence.
+        needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
+        is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
+        may_fence = is_enough and not (absence.wait.is_cut_off or facts.services.is_in_maintenance(nodeid))
+        return Release.FENCE if may_fence else Release.OPERATOR
 
     def takeover_time(self, nodeid: int, stop_time: float | None) -> float:
         """Return the seconds from the loss of a member to the release of a service, without a fence."""
-        reset_time = self._leases.records.get(nodeid, Record()).reset_ms / 1000
-        stop_time = self.stop_time(nodeid) if stop_time is None else stop_time
-        lease_ms = self._leases.records.get(nodeid, Record()).lease_ms
-        return takeover_time(lease_ms / 1000 or self.lease) + (reset_time or stop_time)
+        absence = judge(self._facts, wait_for_member(self._facts, nodeid, 0.0))
+        is_single = stop_time is not None and not absence.wait.times.reset_ms
+        return absence.wait.until + (stop_time or 0.0) if is_single else absence.services_end

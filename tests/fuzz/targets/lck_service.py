@@ -15,7 +15,7 @@ from aisexec.services.data.lck.codec import Function, encode, pack_entry
 from aisexec.services.data.lck.engine import Lck
 from aisexec.services.data.lck.messages import SERVICE, Entry
 from aisexec.services.data.lck.table import Lock, Owner
-from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest

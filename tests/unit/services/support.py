@@ -48,6 +48,7 @@ class StageContext:
         self.options = ExecutiveOptions()
         self.members: tuple[int, ...] = (nodeid,)
         self.aisexec_members = frozenset({nodeid})
+        self.previous_release = frozenset()
         self.reached: set[int] = {nodeid}
         self.quorate = False
         self.ring_ended_at = self.last_rotation_at = 0.0

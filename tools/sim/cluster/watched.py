@@ -184,7 +184,7 @@ class WatchedExecutive(Executive):
     def is_fencing_a_member(self) -> bool:
         """True while this node fences a member of its ring. That goes on even if the member has recovered."""
         ledger = self.services.get(Ledger.id)
-        return isinstance(ledger, Ledger) and any(map(ledger.fencing._is_fencing, ledger.members))
+        return isinstance(ledger, Ledger) and any(map(ledger.fences.fencing._is_fencing, ledger.members))
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world

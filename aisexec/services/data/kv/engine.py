@@ -73,7 +73,7 @@ class KeyValueSocket(Service):
         if Durable.id not in others:
             return KeyValueSocket(context)
         service = KeyValue(context, cast("Durable", others[Durable.id]))
-        cast("Ledger", others[Ledger.id]).set_fence_leader(service.is_leader)
+        cast("Ledger", others[Ledger.id]).fences.is_leader = service.is_leader
         return service
 
     def requests(self) -> Mapping[int, Request]:

@@ -7,6 +7,7 @@ for a malformed message.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
 from typing import Annotated, Any, Final, NamedTuple
@@ -22,6 +23,7 @@ from aisexec.services.data.lck.messages import (
     Escalate,
     ExpireNode,
     ForceRelease,
+    Holdings,
     Leave,
     LockRequest,
     Open,
@@ -32,7 +34,7 @@ from aisexec.services.data.lck.messages import (
     Unlock,
 )
 from aisexec.services.data.lck.table import Lock, Owner
-from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, payload
 from aisexec_ipc.layouts.lck import LckMode, LckOpenFlag
@@ -55,6 +57,7 @@ class Function(IntEnum):
     PURGE = 10
     CHECK_DEADLOCK = 11
     STATE = 12
+    HOLDINGS = 13
 
 
 class LckOp(NamedTuple):
@@ -96,6 +99,8 @@ LCK_OP = Layout(LckOp, align=0)
 LCK_DETAILS = Layout(LckDetails, align=0)
 LCK_ENTRY = Layout(LckEntry, align=0)
 _NO_DETAILS: Final = LckDetails(0, 0, 0, 0, 0, 0, 0, 0)
+_HELD: Final = struct.Struct("<H?")
+"""An entry of HOLDINGS: the size of the name that follows, and whether the lock is exclusive."""
 _MODES: Final = frozenset(map(int, LckMode))
 _CLAIMS: Final = {int(claim): claim for claim in Claim}
 
@@ -122,6 +127,11 @@ def _pack_request(m: LockRequest) -> bytes:
     return _pack(Function.REQUEST, m.time, m.name, m.serial, tail=details)
 
 
+def _pack_holdings(m: Holdings) -> bytes:
+    tail = b"".join(_HELD.pack(len(name), is_exclusive) + name for name, is_exclusive in m.held)
+    return _pack(Function.HOLDINGS, m.time, serial=m.ring_seq, tail=tail)
+
+
 _ENCODERS: Final[Mapping[type, Callable[[Any], bytes]]] = {
     Open: lambda m: _pack(Function.OPEN, m.time, m.name, m.serial, LckOpenFlag.CREATE if m.create else 0),
     Close: lambda m: _pack(Function.CLOSE, m.time, m.name, m.serial),
@@ -137,6 +147,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], bytes]]] = {
         Function.SET_CLAIM, m.time, serial=m.ring_seq, detail=m.claim, nodeid=m.epoch_offset
     ),
     RenewLease: lambda m: _pack(Function.RENEW_LEASE, m.time, serial=m.sent_at),
+    Holdings: _pack_holdings,
     Purge: lambda m: _pack(Function.PURGE, m.time, m.name),
     CheckDeadlock: lambda m: _pack(Function.CHECK_DEADLOCK, m.time, serial=m.serial),
 }
@@ -214,6 +225,17 @@ def decode_set_claim(data: bytes) -> SetClaim:
     """Decode a SetClaim. An unknown claim value counts as EVERYTHING, as it does in release 1.4.0."""
     op = _OP.unpack_from(data)
     return SetClaim(op[_TIME], op[_SERIAL], _CLAIMS.get(op[_DETAIL], Claim.EVERYTHING), op[_NODEID])
+
+
+def decode_holdings(data: bytes) -> Holdings:
+    op, at, held = _OP.unpack_from(data), _OP.size, []
+    while at + _HELD.size <= len(data):
+        size, is_exclusive = _HELD.unpack_from(data, at)
+        at += _HELD.size + size
+        held.append((data[at - size : at], is_exclusive))
+    if at != len(data):
+        raise AnomalyError(f"a report of locks cannot have {len(data)} bytes")
+    return Holdings(op[_TIME], op[_SERIAL], tuple(held))
 
 
 def decode_renew_lease(data: bytes) -> RenewLease:

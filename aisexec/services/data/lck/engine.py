@@ -9,7 +9,7 @@ docs/protocol/services.md, and the guarantees are in docs/programming/locks.md. 
     outbox              sending those messages
     table               the replicated table, and the rules for granting
     merge               the table that results when partitions merge
-    quarantine          grants held back because a lost node may hold the lock
+    quarantine          grants held back while a former holder stops
     relocks             the fast path for taking a lock that was just released
     leaving             handing locks over at a clean shutdown
     numbers             keeping fencing tokens monotonic across outages
@@ -34,9 +34,18 @@ from aisexec.services.data.lck import codec
 from aisexec.services.data.lck._relocks import RelockRequests
 from aisexec.services.data.lck.codec import LCK_OP, Function, pack_entry, unpack_entries
 from aisexec.services.data.lck.leaving import Leaving, Phase
-from aisexec.services.data.lck.limits import LCK_OPENS_MAX, read_limits
+from aisexec.services.data.lck.limits import LCK_HOLDINGS_PER_MESSAGE, LCK_OPENS_MAX, read_limits
 from aisexec.services.data.lck.merge import merge
-from aisexec.services.data.lck.messages import SERVICE, Close, Entry, ExpireNode, Leave, RenewLease, SetClaim
+from aisexec.services.data.lck.messages import (
+    SERVICE,
+    Close,
+    Entry,
+    ExpireNode,
+    Holdings,
+    Leave,
+    RenewLease,
+    SetClaim,
+)
 from aisexec.services.data.lck.numbers import Numbers
 from aisexec.services.data.lck.outbox import Outbox
 from aisexec.services.data.lck.quarantine import Quarantine
@@ -44,8 +53,9 @@ from aisexec.services.data.lck.relocks import Relocks
 from aisexec.services.data.lck.requests import GrantPolicy, Requests
 from aisexec.services.data.lck.sessions import Session
 from aisexec.services.data.lck.table import Lock, Table
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim, Use
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.lck import SERVICE_NAME, LckFlag, LckRequest
@@ -76,26 +86,27 @@ class Lck(Service):
         self._quarantine = Quarantine(self.table)
         self._lease = Lease(
             context,
-            lambda: ledger.lease,
+            lambda: ledger.decision.lease,
             lambda: self._requests.has_holders,
             lambda number: self._outbox.send(RenewLease(context.wall_time, number)),
             self._on_lease_expired,
         )
         policy = GrantPolicy(
             self._can_rely_on_grants,
-            lambda lock: ledger.has_stopping_clients or self._quarantine.withholds(lock, context.now),
+            self._withholds,
             self._reconcile,
             lambda: self._lease.seconds if self._may_be_replaced else None,
             self._lease.start,
         )
         self._requests: Requests = Requests(context, self.table, self._outbox, limits, policy)
-        ledger.lock_clients_stop_at = lambda: max(self._requests.stopping_until, self._quarantine.stops_at)
         self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
         self._lost: set[int] = set()
         """The absent nodes that have resources open in the table."""
         self._expiring: set[int] = set()
         """The lost nodes for which this node has sent ExpireNode in this ring."""
         self._logged_lost: set[int] = set()
+        self._unreported: dict[bytes, bool] = {}
+        """What local clients held when this ring formed, until a report of it is needed (rule REPORT)."""
         self._leaving: Leaving | None = None
         self._synchronised = False
         """True from the end of synchronisation to the next configuration change.
@@ -120,6 +131,12 @@ class Lck(Service):
     def _can_rely_on_grants(self) -> bool:
         """Return True if local clients could rely on a lock that is granted now."""
         return self._leaving is None and (self._lease.seconds > 0 or not self._may_be_replaced)
+
+    def _withholds(self, lock: Lock) -> bool:
+        """Return True if a client must not learn of a grant yet. The grant may date from an earlier ring."""
+        now = self.context.now
+        is_stopping = now < self._ledger.clients_stop_at or self._quarantine.withholds(lock, now)
+        return is_stopping or not self.table.permits(lock)
 
     def counters(self) -> Mapping[str, int]:
         table, requests = self.table, self._requests
@@ -182,6 +199,7 @@ class Lck(Service):
             Function.LEAVE: self._on_leave,
             Function.SET_CLAIM: self._on_set_claim,
             Function.RENEW_LEASE: self._on_renew_lease,
+            Function.HOLDINGS: self._on_holdings,
             Function.PURGE: self._on_purge,
             Function.CHECK_DEADLOCK: self._on_check_deadlock,
         }
@@ -211,7 +229,6 @@ class Lck(Service):
         if not self._synchronised:
             assert not self.table.is_granting
             self._unseen_grants += 1
-            self._quarantine.on_request(message.name, lock)
         self._notify_clients()
 
     def _on_unlock(self, nodeid: int, data: bytes) -> None:
@@ -289,7 +306,7 @@ class Lck(Service):
 
     @property
     def _may_be_replaced(self) -> bool:
-        return self._ledger.may_be_replaced(Use.LOCKS)
+        return self._ledger.decision.may_be_replaced(Use.LOCKS)
 
     def _on_lease_expired(self) -> None:
         """Tell local holders that their locks are lost, unless no other node can take them over."""
@@ -298,21 +315,37 @@ class Lck(Service):
 
     def _on_ledger_changed(self) -> None:
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
-        if not self._synchronised or self._ledger.is_deciding:
+        context, decision = self.context, self._ledger.decision
+        if not self._synchronised or decision.is_deciding:
             return
-        self._resume_lease()
+        claim = decision.claim(Use.LOCKS)
+        self._resume_lease()  # a lease that has expired is reported before it is renewed
+        self._lease.valid = claim is not Claim.NOTHING and decision.may_hold
         held_back, self._outbox.closed = self._outbox.closed, False
+        if claim is Claim.OWN:
+            self._report_holdings()
         if self._is_coordinator:
-            ahead = self.context.newest_quorum.epoch_offset(self._ring_seq) if self.context.quorate else 0
-            self._outbox.send(
-                SetClaim(self.context.wall_time, self._ring_seq, self._ledger.claim(Use.LOCKS), ahead)
-            )
+            ahead = context.newest_quorum.epoch_offset(self._ring_seq) if context.quorate else 0
+            self._outbox.send(SetClaim(context.wall_time, self._ring_seq, claim, ahead))
         self._expire_released()
         if held_back:
             self._outbox.flush()
-        if self.table.locks and self._ledger.claim(Use.LOCKS) is Claim.NOTHING:
-            waits = ", and for ".join(self._ledger.waiting_for(Use.LOCKS))
-            self.context.log(LOG_WARNING, f"Not granting locks: waiting for {waits}")
+        if self.table.locks and claim is Claim.NOTHING:
+            waits = ", and for ".join(self._ledger.explain.waiting_for(Use.LOCKS))
+            context.log(LOG_WARNING, f"Not granting locks: waiting for {waits}")
+
+    def _report_holdings(self) -> None:
+        held, self._unreported = tuple(self._unreported.items()), {}
+        for start in range(0, len(held) if self.table.reported is not None else 0, LCK_HOLDINGS_PER_MESSAGE):
+            part = held[start : start + LCK_HOLDINGS_PER_MESSAGE]
+            self._outbox.send(Holdings(self.context.wall_time, self._ring_seq, part))
+
+    def _on_holdings(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_holdings(data)
+        if self._synchronised and message.ring_seq == self._ring_seq:
+            self.table.report(message.held, message.time)
+            self._notify_clients()
+            self._reconcile()
 
     def _on_set_claim(self, nodeid: int, data: bytes) -> None:
         message, table = codec.decode_set_claim(data), self.table
@@ -320,19 +353,18 @@ class Lck(Service):
         if not is_current or nodeid != min(table.present, default=0):
             return
         allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
-        self._quarantine.on_all_synchronised()
         if message.epoch_offset:
             self.context.newest_quorum.on_offset(self._ring_seq, message.epoch_offset)
         if allowed and not own and self._ledger.has_provider:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
-        self._lease.valid = allowed
-        # A member without a ledger lacks rule SHARED, and all members must compute the same table.
+        # A member without a ledger allows an upgrade, and all members must compute the same table.
         upgrades = not table.present <= self._ledger.members
         table.set_granting(message.time, allowed=allowed, own=own, upgrades=upgrades)
         if allowed:
             self._log_lost_nodes()
         self._expire_released()
         self._notify_clients()
+        self._reconcile()
 
     def _on_renew_lease(self, nodeid: int, data: bytes) -> None:
         if nodeid == self.context.nodeid:
@@ -341,8 +373,8 @@ class Lck(Service):
     def _log_lost_nodes(self) -> None:
         for nodeid in sorted(self._lost - self._logged_lost):
             held = sum(lock.key.nodeid == nodeid for _, lock in self.table if lock.number)
-            if held and self._ledger.term is not None:
-                wait = self._ledger.describe_wait(nodeid, Use.LOCKS)
+            if held and self._ledger.decision.term is not None:
+                wait = self._ledger.explain.describe_wait(nodeid, Use.LOCKS)
                 self.context.log(
                     LOG_NOTICE, f"Node {nodeid} was lost while holding {held} locks: waiting for {wait}"
                 )
@@ -354,7 +386,7 @@ class Lck(Service):
         # A coordinator without a quorum provider does not hear of the proofs that the ledger has.
         is_sender = self.context.nodeid == min(table.present & ledger.members, default=None)
         for nodeid in sorted(self._lost - self._expiring) if is_sender and table.grants_everything else ():
-            if ledger.is_released(nodeid, Use.LOCKS):
+            if ledger.decision.is_released(nodeid, Use.LOCKS):
                 self._expiring.add(nodeid)
                 self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
 
@@ -362,20 +394,18 @@ class Lck(Service):
         message = codec.decode_expire_node(data)
         if message.ring_seq == self._ring_seq and message.lost_nodeid not in self.table.present:
             self._lost.discard(message.lost_nodeid)
-            self._ledger.await_nodes(Use.LOCKS, self._lost)
             self.table.leave(message.lost_nodeid, message.time)
-            self._quarantine.on_node_expired()
             self._notify_clients()
 
     def on_leaving(self) -> bool:
         """Start handing over this node's locks; return True if a Leave message will be sent.
 
-        With `two_node` or a fence it is always sent, as the proof that this node holds nothing.
+        With a quorum provider it is always sent, as the proof that this node holds nothing.
         """
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if known or self._ledger.is_two_node or self._ledger.fencing.config.is_configured:
+        if known or self._ledger.has_provider:
             self._leaving.begin()
             return True
         return False
@@ -398,6 +428,12 @@ class Lck(Service):
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         """Hold back outgoing messages and start a new state exchange."""
+        # Invariant: no other partition can hold these. Their lease runs, and a closed outbox lets no release
+        # out.
+        earlier = self._unreported if self._outbox.closed else {}
+        has_lease = self._lease.seconds > 0 or not self._may_be_replaced
+        self._unreported = earlier | self._requests.held_resources() if has_lease else {}
+        self._ledger.wait_for_clients(max(self._requests.stopping_until, self._quarantine.stops_at))
         self._outbox.closed = True
         self._ring_seq = ring_id.seq
         here = self.context.nodeid
@@ -413,14 +449,13 @@ class Lck(Service):
         return map(pack_entry, self._entries())
 
     def _entries(self) -> Iterator[Entry]:
-        self._exchange.prefer(self._ledger.with_current_tables)
+        self._exchange.prefer(self._ledger.release_140.with_current_tables)
         for resource in self.table.resources.values():
             for opened, locks in resource.opens.items():
                 if not locks:
                     yield Entry(resource.name, opened)
             for lock in (*resource.held.values(), *resource.waiting.values()):
                 yield Entry(resource.name, lock.opened, self._for_exchange(lock))
-        yield from self._quarantine.extra_entries(self._staying)
 
     def _for_exchange(self, lock: Lock) -> Lock:
         """Return `lock` with the orphan flag that the state exchange must carry.
@@ -452,8 +487,8 @@ class Lck(Service):
     def sync_activate(self) -> None:
         """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
         table = self.table
-        known, table.present = table.present, self.context.members_with(SERVICE)
-        self._exchange.prefer(self._ledger.with_current_tables)
+        table.present = self.context.members_with(SERVICE)
+        self._exchange.prefer(self._ledger.release_140.with_current_tables)
         versions = self._exchange.versions()
         if len(versions) > 1:
             pair = self.context.options.quorum.two_node
@@ -462,10 +497,8 @@ class Lck(Service):
             self._close_again(left)
             self._quarantine.on_merge(versions)
             self._requests.report_dropped()
-        else:
-            self._quarantine.on_nodes_lost(known - table.present)
-        if len(table.present) > 1 or table.present != known:  # rule RETAIN
-            table.restricted_to = None
+        table.restricted_to = None
+        table.reported = {} if self._ledger.all_report(table.present) else None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
         self._unseen_grants = 0
         self.context.newest_quorum.observe(self._quorate_ring)
@@ -477,8 +510,6 @@ class Lck(Service):
             for nodeid in sorted(self._lost):
                 table.leave(nodeid, self.context.wall_time)
             self._lost = set()
-        self._quarantine.on_node_expired()
-        self._ledger.await_nodes(Use.LOCKS, self._lost)
 
     def on_synchronised(self) -> None:
         """Resume sending once the ledger has decided. Granting resumes when SetClaim is delivered."""

@@ -25,6 +25,9 @@ LCK_UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
 LCK_CALLS_MAX: Final = 1024
 """Maximum number of lock calls per connection that are waiting or have an uncollected result."""
 
+LCK_HOLDINGS_PER_MESSAGE: Final = 128
+"""Number of resources in one report of held locks. A node sends as many reports as it needs."""
+
 LCK_NUMBERS: Final = 1000
 """Number of fencing tokens reserved with each grant, for use by the fast path in `relocks`."""
 

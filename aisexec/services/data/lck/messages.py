@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.lck.table import Lock, Owner
-from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.decision import Claim
 
 SERVICE: Final = 21
 """The service id. corosync nodes drop its messages unread."""
@@ -122,9 +122,18 @@ class RenewLease(NamedTuple):
     sent_at: int
 
 
+class Holdings(NamedTuple):
+    """Reports resources that the sender's clients held, under an unexpired lease, when the ring formed."""
+
+    time: int
+    ring_seq: int
+    held: tuple[tuple[bytes, bool], ...]
+    """Pairs of a resource's name and whether the lock was exclusive."""
+
+
 Operation = (
     Open | Close | LockRequest | Unlock | Escalate | CheckDeadlock | ForceRelease | Purge
-    | ExpireNode | Leave | SetClaim | RenewLease
+    | ExpireNode | Leave | SetClaim | RenewLease | Holdings
 )  # fmt: skip
 
 

@@ -9,6 +9,7 @@ from aisexec.services.data.lck.limits import LCK_UNSENT_BYTES_MAX, LCK_UNSENT_MA
 from aisexec.services.data.lck.messages import (
     ExpireNode,
     ForceRelease,
+    Holdings,
     LockRequest,
     Operation,
     Purge,
@@ -16,7 +17,7 @@ from aisexec.services.data.lck.messages import (
     SetClaim,
 )
 
-SAFE = frozenset({LockRequest, ForceRelease, Purge, ExpireNode, SetClaim, RenewLease})
+SAFE = frozenset({LockRequest, ForceRelease, Purge, ExpireNode, SetClaim, RenewLease, Holdings})
 """The messages that need safe delivery.
 
 Each extends a lease, or can cause a grant other than through a holder's own unlock. With agreed delivery, a

@@ -445,6 +445,11 @@ class Requests:
         self.holders.pop(serial, None)
         self._reported_lost.discard(serial)
 
+    def held_resources(self) -> dict[bytes, bool]:
+        """Return the resources whose locks clients rely on, each with whether the lock is exclusive."""
+        keys = (Key(self._context.nodeid, one) for one in self.holders if one not in self._reported_lost)
+        return {one.name: one.exclusive for key in keys if (one := self._table.locks.get(key)) is not None}
+
     def notify_blocking(self, held: Lock, by: Lock) -> None:
         """Notify the local holder of `held` that the request `by` is waiting for it."""
         if held.key.serial in self.holders:

@@ -123,10 +123,10 @@ class Table:
         """The highest fencing token that has been granted or reserved with a grant."""
         self.is_granting = False
         """False during a membership change, and while this partition is not allowed to grant locks."""
-        self.restricted_to: frozenset[bytes] | None = None
-        """The only resources that may be granted, or None for no restriction. It is set under Claim.OWN."""
-        self._only_shared: frozenset[bytes] = frozenset()
-        """Those of `restricted_to` that another partition may have granted in shared mode (rule SHARED)."""
+        self.restricted_to: dict[bytes, bool] | None = None
+        """Under Claim.OWN, the only resources that may be granted, each with whether it may be exclusive."""
+        self.reported: dict[bytes, bool] | None = None
+        """The same for what the members have reported in this ring. None if some of them send no reports."""
         self.present: frozenset[int] = frozenset()
         """The current members. Waiting requests from other nodes are not granted."""
         self.outcomes: list[Outcome] = []
@@ -270,12 +270,27 @@ class Table:
         self.is_granting, self._ungranted_at = allowed, 0
         if not own:
             self.restricted_to = None
-        elif self.restricted_to is None:
-            held = list(filter(self._is_held_by_member, self.resources.values()))
-            self.restricted_to = frozenset(resource.name for resource in held)
-            self._only_shared = frozenset(one.name for one in held if not (one.exclusive or upgrades))
+        elif self.reported is not None:
+            self.restricted_to = self.reported
+        elif self.restricted_to is None:  # a member of release 1.4.0 takes the table for the members' reports
+            held = filter(self._is_held_by_member, self.resources.values())
+            self.restricted_to = {resource.name: resource.exclusive or upgrades for resource in held}
         for resource in list(self.resources.values()) if allowed else ():
             self._serve(resource, time)
+
+    def report(self, held: Iterable[tuple[bytes, bool]], time: int) -> None:
+        """Record the resources that a member holds, each with whether its lock is exclusive."""
+        if self.reported is None:
+            return
+        for name, is_exclusive in held:
+            if is_exclusive or name not in self.reported:
+                self.reported[name] = is_exclusive
+            if name in self.resources:
+                self._serve(self.resources[name], time)
+
+    def permits(self, lock: Lock) -> bool:
+        """Return True if this partition could grant the lock now, were it free."""
+        return self.grants_everything or (lock.key in self.locks and self._grants(self.locks[lock.key], lock))
 
     def notify_first_waiter(self, resource: Resource, lock: Lock) -> None:
         """Tell the new holder of `lock` about the first waiting request, if the two conflict.
@@ -318,8 +333,9 @@ class Table:
     def _grants(self, resource: Resource, lock: Lock) -> bool:
         if self.restricted_to is None:
             return self.is_granting
-        is_upgrade = lock.mode == LckMode.EXCLUSIVE and resource.name in self._only_shared
-        return self.is_granting and resource.name in self.restricted_to and not is_upgrade
+        may_be_exclusive = self.restricted_to.get(resource.name)
+        is_allowed = may_be_exclusive or (may_be_exclusive is not None and lock.mode == LckMode.SHARED)
+        return self.is_granting and is_allowed
 
     def _is_duplicate(self, resource: Resource, lock: Lock) -> bool:
         return lock.mode == LckMode.EXCLUSIVE and any(

@@ -73,7 +73,7 @@ class Alerts(Service):
     def _origin(self) -> Origin:
         context = self.context
         cluster = context.map.text("totem.cluster_name") or ""
-        return Origin(cluster, self._ledger.name_of(context.nodeid), context.machine.agent_environment)
+        return Origin(cluster, self._ledger.fences.name_of(context.nodeid), context.machine.agent_environment)
 
     # The configuration.
 

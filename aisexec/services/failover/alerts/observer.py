@@ -78,7 +78,7 @@ class Observer:
     @property
     def has_quorum(self) -> bool:
         """True if this partition may act, and so speaks for the cluster."""
-        return self._ledger.term is not None or not self._ledger.has_provider
+        return self._ledger.decision.term is not None or not self._ledger.has_provider
 
     @property
     def has_baseline(self) -> bool:
@@ -146,7 +146,7 @@ class Observer:
         version = before.version if before is not None else now
         # Each partition that loses quorum is an event of its own.
         ident = blake2b(repr((subject, version, state, nodeid)).encode(), digest_size=8).hexdigest()
-        node = printable(self._ledger.name_of(nodeid)) if nodeid else ""
+        node = printable(self._ledger.fences.name_of(nodeid)) if nodeid else ""
         text = printable(text.strip())[:EVENT_TEXT_MAX]
         reported = self._silent(subject, state).reported
         event = Event(ident, kind, now, text, printable(service), node, nodeid)
@@ -179,14 +179,14 @@ class Observer:
             elif self._is_due(subject, PRESENT):
                 text = f"{name} has returned."
                 yield self._event(subject, PRESENT, EventKind.NODE_RETURNED, text, "", nodeid)
-        elif nodeid in self._ledger.memory.confirmed_off and before != FENCED:
+        elif nodeid in self._ledger.fences.confirmed_off and before != FENCED:
             if before in (None, PRESENT):
                 yield self._event(subject, LOST, EventKind.NODE_LOST, f"{name} is lost.", "", nodeid)
             text = f"{name} has been fenced, or an operator has confirmed that it is off."
             yield self._event(subject, FENCED, EventKind.NODE_FENCED, text, "", nodeid)
         elif before not in (None, PRESENT):
             self._is_due(subject, before)  # its return has not lasted
-        elif self._is_due(subject, LOST, in_transition=self._ledger.is_restarting(nodeid)):
+        elif self._is_due(subject, LOST, in_transition=self._ledger.fences.is_restarting(nodeid)):
             health = node_health(view, nodeid)
             if view.absences[nodeid].is_off and before is not None:
                 yield self._event(subject, LEFT, EventKind.NODE_LEFT, f"{name} has shut down.", "", nodeid)

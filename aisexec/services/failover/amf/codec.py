@@ -34,6 +34,7 @@ from aisexec.services.failover.amf.messages import (
     FitnessReport,
     Go,
     Hello,
+    Keep,
     LeaseConfirmed,
     MismatchIdle,
     NodeIdle,
@@ -132,7 +133,7 @@ _HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2,
 _REPLICA_REPORT = 24
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
-_FITNESS, _TROUBLE = 16, 40
+_FITNESS, _TROUBLE, _KEEP = 16, 40, 48
 # Flags of a hello, in `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -165,6 +166,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ReleaseNode: lambda m: _Fields(Function.ABANDON, m.ring, m.nodeid),
     ReleaseUnit: lambda m: _Fields(Function.ABANDON, m.ring, unit=m.unit),
     Continue: lambda m: _Fields(Function.CONTINUE),
+    Keep: lambda m: _Fields(Function.CONTINUE, m.ring, _KEEP, payload=_pack_numbers(m.instances)),
     Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, _HELLO, _hello_flags(m), m.ring),
     LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
     MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
@@ -249,6 +251,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
     if op.detail == _TROUBLE:
         return TroubleReport(op.unit, _unpack_text(payload), bool(op.number))
+    if op.detail == _KEEP:
+        return Keep(op.number, _unpack_numbers(payload))
     if op.detail == _MISMATCH_IDLE:
         return MismatchIdle(op.number)
     if op.detail == _FAILBACK_DUE:
@@ -350,13 +354,20 @@ def _unpack_report(ring: int, payload: bytes) -> ReplicaReport:
     return ReplicaReport(ring, _TERM.unpack_from(payload)[0], tuple(records))
 
 
+def _pack_numbers(numbers: Iterable[int]) -> bytes:
+    return b"".join(one.to_bytes(4, "little") for one in numbers)
+
+
+def _unpack_numbers(payload: bytes) -> tuple[int, ...]:
+    return tuple(int.from_bytes(payload[at : at + 4], "little") for at in range(0, len(payload), 4))
+
+
 def _pack_units(units: Iterable[RunningUnit]) -> bytes:
-    return b"".join((one.unit << 2 | one.complete << 1 | one.standby).to_bytes(4, "little") for one in units)
+    return _pack_numbers(one.unit << 2 | one.complete << 1 | one.standby for one in units)
 
 
 def _unpack_units(payload: bytes) -> tuple[RunningUnit, ...]:
-    words = (int.from_bytes(payload[at : at + 4], "little") for at in range(0, len(payload), 4))
-    return tuple(RunningUnit(word >> 2, bool(word & 1), bool(word & 2)) for word in words)
+    return tuple(RunningUnit(word >> 2, bool(word & 1), bool(word & 2)) for word in _unpack_numbers(payload))
 
 
 # Snapshots.

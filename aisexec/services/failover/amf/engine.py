@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager
 from functools import partial
 from typing import ClassVar, cast
 
@@ -51,6 +52,7 @@ from aisexec.services.failover.amf.messages import (
     FitnessReport,
     Go,
     Hello,
+    Keep,
     LeaseConfirmed,
     MismatchIdle,
     NodeIdle,
@@ -82,14 +84,17 @@ from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.scheduler import schedule
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
 
 
 class Amf(Service):
-    """Routes the executive's events and delivered messages to the parts of AMF on this node."""
+    """Routes the executive's events and delivered messages to the parts of AMF on this node.
+
+    The handlers only change state. One `settle` follows each input, and does whatever has become due.
+    """
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec availability management framework B.01.01"
@@ -114,28 +119,30 @@ class Amf(Service):
     ) -> None:
         super().__init__(context)
         send = self._send
+        self._inputs = 1
+        """The number of handlers that are running. `settle` waits for the last, and for `start`."""
+        self._is_unsettled = False
+        self._changed_units: set[int] = set()
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
         self.local = local = LocalUnits(
-            context, status.table, send, self._on_local_change, lambda: status.is_guard_ready
+            context, status.table, send, self.settle, lambda: status.is_guard_ready
         )
         self._fitness = NodeFitness(
             local.host, local.neighbours, lambda: status.synchronised and status.participates
         )
         self.sync = sync = TableSync(context, status)
-        self._takeover = takeover = Takeover(local, status, send, ledger, self._on_ledger_changed)
+        self._takeover = takeover = Takeover(local, status, send, ledger, self.settle)
         self._ledger = ledger
         self._awaits_ledger = False
         """True from the end of synchronisation until the ledger knows whether the ring has a term."""
-        ledger.subscribe(self._on_ledger_changed)
-        self._handshake = handshake = Handshake(
-            context, status, ledger, lambda: self._coordinator.announce_claim()
-        )
-        self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
+        ledger.subscribe(self.settle)
+        self._handshake = handshake = Handshake(context, status, ledger)
+        self._supervisor = Supervisor(status, send, local, sync, takeover, handshake, self.settle)
         self._service_lease = self._supervisor.service_lease
         self._self_fencing = SelfFencing(status, local, takeover, self._service_lease, watchdog)
         self._maintenance = self._supervisor.maintenance
-        self._coordinator = Coordinator(context, status, send, sync, takeover, handshake, self._service_lease)
+        self._coordinator = Coordinator(context, status, send, sync, takeover, handshake)
         self._replicas = ReplicaKeeper(
             status,
             send,
@@ -147,7 +154,7 @@ class Amf(Service):
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
-        self.health = Observer(context, status, ledger, quorum, durable, self._runs_here)
+        self.health = Observer(context, status, takeover, quorum, durable, self._runs_here)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
@@ -189,6 +196,40 @@ class Amf(Service):
             "lease_ms_left": round(1000 * self._service_lease.lease.seconds_left),
         }
 
+    # Settling.
+
+    @contextmanager
+    def _handling(self) -> Iterator[None]:
+        """Run a handler, and settle after it."""
+        self._inputs += 1
+        try:
+            yield
+        finally:
+            self._inputs -= 1
+        self.settle()
+
+    def settle(self) -> None:
+        """Do everything that the state calls for. If that changes the state, do so again."""
+        self._is_unsettled = True
+        while self._is_unsettled and not self._inputs:
+            self._is_unsettled, self._inputs = False, 1
+            try:
+                self._settle_once()
+            finally:
+                self._inputs = 0
+
+    def _settle_once(self) -> None:
+        if self._awaits_ledger and not self._ledger.decision.is_deciding:
+            self._begin_ring()
+        self._replicas.update()
+        units, self._changed_units = self._changed_units, set()
+        has_new_mode = self._supervisor.settle(units)
+        self._takeover.update_ledger(may_run_unleased=self._supervisor.may_run_unleased)
+        self._coordinator.update()
+        self._takeover.release()
+        if has_new_mode:
+            self.on_units_changed(None)
+
     # Clients and the guard.
 
     def requests(self) -> Mapping[int, Request]:
@@ -211,8 +252,14 @@ class Amf(Service):
 
     def start(self) -> None:
         self._supervisor.on_start()
+        self._inputs = 0
+        self.settle()
 
     def on_guard_event(self, event: ProgramEvent) -> None:
+        with self._handling():
+            self._on_guard_event(event)
+
+    def _on_guard_event(self, event: ProgramEvent) -> None:
         if isinstance(event, Resumed):
             self._supervisor.on_guard_resumed(event)
         elif isinstance(event, Clean):
@@ -227,13 +274,9 @@ class Amf(Service):
             self._fitness.on_guard_ready()
         self._supervisor.after_guard_event()
 
-    def _on_local_change(self) -> None:
-        self._takeover.on_local_change()
-        self._supervisor.report_if_due()
-        self._supervisor.repeat_hello_if_sure()
-
     def on_leaving(self) -> bool:
-        return self._supervisor.leave()
+        with self._handling():
+            return self._supervisor.leave()
 
     @property
     def is_stopping_processes(self) -> bool:
@@ -269,27 +312,45 @@ class Amf(Service):
         same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
         if function is Function.CLEAN and not (self.status.participates and is_present):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
-        if function is Function.CONTINUE:
-            self._note_report(sender, codec.decode(function, data))
         if not self.status.participates:
             if same_file and is_present:  # the other nodes have switched to this node's file
                 self.sync.request_comparison()
         elif same_file:
-            message = codec.decode(function, data)
-            if self.table.dirty_groups or not isinstance(message, RenewLease):
-                self._ledger.on_table_changed()
-            try:
-                self._apply(sender, message, time)
-            except LookupError:
-                raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
-            self._after_message()
+            self._on_own_file_message(sender, codec.decode(function, data), time)
+            return
         elif is_present:
             self.sync.request_comparison()
-            self._supervisor.update_mode()
         else:
             idle = codec.decode(function, data)
             if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
                 self._handshake.on_hello(sender, Hello(idle.ring & LOW_32_BITS))
+        self.settle()
+
+    def _on_own_file_message(self, sender: int, message: AmfMessage, time: int) -> None:
+        """Apply a message, schedule the changed groups, and publish the changes."""
+        table, is_coordinator = self.table, self.status.is_coordinator
+        with self._handling():
+            phase = table.phase
+            try:
+                self._apply(sender, message, time)
+            except LookupError:
+                raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
+            had_backlog = bool(table.dirty_groups)
+            schedule(table)  # only here, because the table must change alike on all nodes
+            may_schedule = table.may_assign and table.phase is Phase.WORKING
+            if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
+                self._send(Continue())
+            if table.phase is not phase:
+                self._coordinator.restart_startup_timer()
+            changed, table.dirty_units = table.dirty_units, set()
+            self._changed_units |= changed
+        if changed or table.events:
+            self._tracking.notify_changes()
+        self._maintenance.persist_if_changed()
+        self._failback.update()
+        self._outages.update(table)
+        self._notifications.flush(table, publish=is_coordinator)
+        self.on_units_changed(changed)
 
     def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
         """Tell the ledger of a leave message, which names no entity and so is true under any amf.conf."""
@@ -298,20 +359,15 @@ class Amf(Service):
             if sender == self.context.nodeid:
                 self._supervisor.on_report_delivered(message)
 
-    def _note_report(self, sender: int, message: AmfMessage) -> None:
-        """Tell the ledger that a member hides no services. Mismatched nodes need to know that, too."""
-        ring = self.status.ring_seq
-        is_sure = isinstance(message, Hello) and not message.unsure and message.ring == ring & LOW_32_BITS
-        is_idle = isinstance(message, MismatchIdle) and message.ring == ring
-        if is_idle or (is_sure and sender in self.table.present):
-            self._ledger.on_reported({sender})
-
     def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
         """Pass a message to its handler. `Continue` has none."""
         match message:
             case RenewLease() if sender == self.context.nodeid:
                 self._service_lease.lease.on_renewed(message.serial)
+            case Keep() if message.ring == self.status.ring_seq:
+                updates.retain(self.table, message.instances)
             case Go():
+                self._supervisor.record_holdings()
                 self._coordinator.on_go(sender, message)
             case EnterPhase():
                 self._coordinator.on_enter_phase(message)
@@ -335,7 +391,7 @@ class Amf(Service):
             case Hello():
                 self._supervisor.on_hello(sender, message)
             case DaemonRestarting():
-                self._ledger.on_restart_announced(sender)
+                self._ledger.fences.on_restart_announced(sender)
             case LeaseConfirmed():
                 self._maintenance.on_lease_confirmed(sender, message)
             case ReloadApplied():
@@ -358,34 +414,10 @@ class Amf(Service):
             case AgentNotified():
                 self.local.on_agent_notified(sender, message)
 
-    def _after_message(self) -> None:
-        """Schedule the changed groups, update local units to match the table, and publish the changes."""
-        table, is_coordinator = self.table, self.status.is_coordinator
-        had_backlog = bool(table.dirty_groups)
-        schedule(table)
-        may_schedule = table.may_assign and table.phase is Phase.WORKING
-        if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
-            self._send(Continue())
-        mode_changed = self._supervisor.update_mode()
-        self._replicas.update()
-        dirty_units, table.dirty_units = table.dirty_units, set()
-        self._supervisor.update_lease()
-        if mode_changed:
-            self._supervisor.reconcile()
-        else:
-            self.local.reconcile(dirty_units)
-        if dirty_units or table.events:
-            self._tracking.notify_changes()
-        self._maintenance.persist_if_changed()
-        self._failback.update()
-        self._outages.update(table)
-        self._notifications.flush(table, publish=is_coordinator)
-        self.on_units_changed(None if mode_changed else dirty_units)
-
     def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning, time: int) -> None:
-        supervisor, phase, is_own = self._supervisor, self.table.phase, sender == self.context.nodeid
+        is_own = sender == self.context.nodeid
         if is_own:
-            supervisor.on_report_delivered(message)
+            self._supervisor.on_report_delivered(message)
         match message:
             case NodeLeaving():
                 self._ledger.leave(sender, Use.SERVICES)
@@ -393,24 +425,19 @@ class Amf(Service):
             case NodeIdle():
                 updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
                 self._dlm_fencing.on_node_idle(sender)
-                self._coordinator.after_node_report(phase)
                 if is_own:
                     self.local.resend_reports()  # the registrations of external components were erased
-                    supervisor.repeat_hello_if_sure()
             case NodeRunning():
-                updates.adopt_running(self.table, sender, message.units, time)
+                retains = not self.status.all_report
+                updates.adopt_running(self.table, sender, message.units, time, retains=retains)
                 if is_own:
                     self.local.on_claim_delivered()
                     self._attributes.resend()  # this node's transient attributes were erased
-                    supervisor.report_if_due()  # the claimed units may have stopped in the meantime
-                    supervisor.repeat_hello_if_sure()
-                    self._service_lease.update_maintenance()
-                self._coordinator.after_node_report(phase)
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
         # A node that is being cut off must not end up with newer commands than those given with quorum.
         # But a node without a quorum provider applies every command, so the members of its ring have to.
-        counts = self._ledger.accepts_commands or not self.table.all_have_ledger
+        counts = self._ledger.decision.accepts_commands or not self.table.all_have_ledger
         if sender == self.context.nodeid:
             self._commands.pending.on_delivered(command, applied=counts)
         if not counts or not apply_command(self.table, command, time):
@@ -434,34 +461,19 @@ class Amf(Service):
 
     def _on_admin_state_changed(self) -> None:
         self._maintenance.persist()
-        self._service_lease.update_maintenance()
-        self._takeover.update_ledger()
         self._coordinator.restart_startup_timer()
 
-    # Quorum, lost nodes and reloads.
-
-    def _on_ledger_changed(self) -> None:
-        self._takeover.reverted.on_ledger_changed(self._takeover.lost)
-        if self._awaits_ledger:
-            self.on_synchronised()
-        self._coordinator.announce_claim()
-        self._takeover.release()
-        self._replicas.update()  # its report names the term, and this node may get quorum after the others
-        must_limit = self._service_lease.is_unlimited and self._takeover.may_be_replaced
-        if must_limit or (self.status.synchronised and self.table.maintenance):
-            self._service_lease.update_maintenance()
-        if self.status.synchronised and self._ledger.wants_unleased and not self.table.maintenance:
-            self._supervisor.update_lease()
+    # Reloads.
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        if new.amf != self.table.cluster:
-            self._reload(new.amf)
-        self._on_ledger_changed()
+        with self._handling():
+            if new.amf != self.table.cluster:
+                self._reload(new.amf)
 
     def on_definitions_changed(self) -> None:
-        self._reload(self.context.options.amf, is_agreed=True)
-        self.sync.restart_if_running()
-        self._on_ledger_changed()
+        with self._handling():
+            self._reload(self.context.options.amf, is_agreed=True)
+            self.sync.restart_if_running()
 
     def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
@@ -470,10 +482,10 @@ class Amf(Service):
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
-        self._ledger.on_table_changed()
+        self._changed_units.clear()  # the numbers have changed, and all units are checked
         self.sync.on_reload()
         self._takeover.on_reload()
-        self._takeover.update_ledger()
+        self._coordinator.on_new_table()
         supervisor.barrier.on_reload()
         self._attributes.fail_pending_writes()
         self._commands.pending.on_reload()
@@ -487,7 +499,7 @@ class Amf(Service):
         if not status.participates or table.mismatched:
             self.sync.request_comparison()
         self._coordinator.restart_startup_timer()
-        supervisor.reconcile()
+        supervisor.recheck()
         self._fitness.report_all()
         if status.synchronised:
             if not (table.may_assign and has_all_hellos):
@@ -506,15 +518,16 @@ class Amf(Service):
         # From the transitional configuration on, members may deliver different messages, so units hold still.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
         self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_have_ledger
-        if not self.status.participates:
-            self._ledger.on_unreported(self.table.present)
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
             self.context.machine.programs.announce()
-        self._supervisor.reconcile()
+        self._supervisor.recheck()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._outbox.closed = True
         self.status.ring_seq = ring_id.seq
+        self._supervisor.record_holdings()
+        self._supervisor.holdings.on_new_table()
+        self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()
         self._supervisor.mismatch.on_new_ring()
         self._handshake.on_new_ring()
@@ -524,10 +537,14 @@ class Amf(Service):
         return self.sync.send_state()
 
     def sync_activate(self) -> None:
-        status, table, known = self.status, self.table, self.table.present
-        current = self._ledger.with_current_services
+        with self._handling():
+            self._install_table()
+
+    def _install_table(self) -> None:
+        status, table = self.status, self.table
+        current = self._ledger.release_140.with_current_services
         winner, merged, table.present, status.participates = self.sync.agree(current)
-        # The members agree on this even without a term, which is not true of the ledger's protocol level.
+        status.all_report = self._ledger.all_report(table.present)
         table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
         if merged and winner is not None:
             self._merge(winner)
@@ -538,17 +555,15 @@ class Amf(Service):
             forget_fitness(table)
         self._fitness.forget_reports()
         self.sync.finish()
-        if not table.cluster.units:  # an idle member has said so in the ledger's hello, and sends no other
-            self._ledger.on_reported(set(self.context.members) - self._ledger.busy_members)
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
         table.may_assign = False
         self.local.host.notifier.on_membership(table.present)
         self._replicas.on_new_ring()
-        table.mark_all_groups()
-        if len(table.present) > 1 or table.present != known:  # rule RETAIN
-            updates.lift_retention(table)
+        updates.lift_retention(table)
+        if status.all_report:
+            table.retained = frozenset()
         self._supervisor.mismatch.on_agreement()
         if not status.participates:
             self._supervisor.void_assignments("amf.conf mismatch")
@@ -579,19 +594,17 @@ class Amf(Service):
         self.local.resend_reports()
 
     def on_synchronised(self) -> None:
-        # Reports that were held back must follow `Go`, which decides what a partition keeps.
-        self._awaits_ledger = self._ledger.is_deciding
-        if self._awaits_ledger:
-            return
-        self.status.synchronised = True
-        self._outbox.closed = False
+        self._awaits_ledger = True
+        self.settle()
+
+    def _begin_ring(self) -> None:
+        """Send what was held back. The ledger knows by now whether the ring has a term."""
+        self._awaits_ledger, self.status.synchronised, self._outbox.closed = False, True, False
         self._fitness.report_all()  # before the hello, which lets the coordinator assign work
-        if self.table.cluster.units or self.context.nodeid in self._ledger.busy_members:
+        self._supervisor.update_lease()
+        if self.table.cluster.units or self.context.previous_release:
             self._supervisor.send_hello()
-        self._coordinator.announce_claim()
         self._attributes.resend()
-        self._replicas.update()
         self._supervisor.barrier.on_synchronised()
         self._outbox.flush()
-        self._supervisor.reconcile()
-        self._service_lease.update_maintenance()
+        self._supervisor.recheck()

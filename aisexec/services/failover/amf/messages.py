@@ -55,6 +55,16 @@ class ReleaseUnit(NamedTuple):
     unit: int
 
 
+class Keep(NamedTuple):
+    """No absent node runs these instances, so a partition that is restricted to its own may run them.
+
+    A member reports those that it holds. The coordinator adds those that have stopped on all absent nodes.
+    """
+
+    ring: int
+    instances: tuple[int, ...]
+
+
 class Continue(NamedTuple):
     """An empty message, whose delivery lets every node schedule the next batch of groups."""
 
@@ -356,7 +366,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | ReplicaReport
-    | FitnessReport | ReleaseUnit
+    | FitnessReport | ReleaseUnit | Keep
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

@@ -1,12 +1,6 @@
 """The ledger's file and messages."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-
-from aisexec.services.base.service import AnomalyError
-from aisexec.services.ledger import codec
-from aisexec.services.ledger.codec import Function
 from aisexec.services.ledger.messages import (
     Absence,
     AnnounceLease,
@@ -21,7 +15,13 @@ from aisexec.services.ledger.messages import (
     TermId,
     Use,
 )
-from aisexec.services.ledger.voters import VoterSet
+from hypothesis import given
+from hypothesis import strategies as st
+
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.durable.voters import VoterSet
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.codec import Function
 
 FORMAT_1 = (
     b'{"format": 1, "new_disk": false, "relied": {"lease_ms": 3200, "unleased": [], "needed": 2, "level": 1, '

@@ -1,12 +1,12 @@
 """Rule NEW_DISK with five nodes: the doubt about an absent node's record ends when intact disks vouch."""
 
 import pytest
-
-from aisexec.config.types.lease_length import UNCONFIRMED_MAX_MS
-from aisexec.services.ledger import codec
 from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, LedgerFile, Record, TermId, Use
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms
-from aisexec.services.ledger.voters import VoterSet
+
+from aisexec.config.types.lease_length import UNCONFIRMED_MAX_MS
+from aisexec.services.durable.voters import VoterSet
+from aisexec.services.ledger import codec
 
 FIVE = VoterSet(tuple((nodeid, 1) for nodeid in range(1, 6)), 5, 3)
 SHORT = Record(1000, Use.NONE, 3, 1)

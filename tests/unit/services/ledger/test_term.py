@@ -1,11 +1,11 @@
 """What a new term knows, given its members' hellos."""
 
 import pytest
-
 from aisexec.services.ledger.messages import NO_TERM, Absence, BeginTerm, Hello, LastRing, Record, TermId, Use
 from aisexec.services.ledger.succession import may_have_rival
 from aisexec.services.ledger.term import Knowledge, Ring, begin_term, wait_ms
-from aisexec.services.ledger.voters import VoterSet
+
+from aisexec.services.durable.voters import VoterSet
 from aisexec_tools.common.lck_run import END_TIME
 
 LAST, NEXT = TermId(4, 1), TermId(8, 2)

@@ -8,6 +8,7 @@ from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
+from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers import csi_assignments
@@ -31,8 +32,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.fence_topology import Topology
 from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
-from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import HaState
 from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -48,7 +48,7 @@ def _amf_no_lease() -> Patches:
 
 @mutation("amf-quorum-ignored", "every partition starts services", "one active")
 def _amf_quorum_ignored() -> Patches:
-    return [(Takeover, "claim", lambda self: Claim.EVERYTHING)]
+    return [(Takeover, "claim", Claim.EVERYTHING)]
 
 
 @mutation("amf-forgets-groups", "a group is not rescheduled after a unit fails", "failover repairs")
@@ -215,7 +215,7 @@ def _amf_never_certain() -> Patches:
 
 @mutation("amf-stop-not-awaited", "a takeover does not wait for a lost node's agents", "failover replicas")
 def _amf_stop_not_awaited() -> Patches:
-    return [(Ledger, "stop_time", lambda self, nodeid: 0.0)]
+    return [(StopTimes, "stages", lambda self, nodeid: (0.0, 0.0)), (StopTimes, "of_unit", lambda *_: 0.0)]
 
 
 @mutation("amf-watchdog-always-fed", "a node feeds its watchdog without a lease", "failover replicas")

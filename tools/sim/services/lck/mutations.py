@@ -9,10 +9,10 @@ from aisexec.services.data.lck.numbers import Numbers
 from aisexec.services.data.lck.quarantine import Quarantine
 from aisexec.services.data.lck.requests import Requests
 from aisexec.services.data.lck.table import Table
+from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim
 from aisexec_ipc.jobs import Job
-from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, never_blind, no_lease
+from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, never_waits, no_lease
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.lck.program import LckProgram
 
@@ -32,7 +32,7 @@ def _lck_never_lost() -> Patches:
 
 @mutation("lck-quorum-ignored", "locks are granted without quorum", "lock exclusion")
 def _lck_quorum_ignored() -> Patches:
-    return [(Ledger, "claim", lambda self, use: Claim.EVERYTHING)]
+    return [(Decision, "claim", lambda self, use: Claim.EVERYTHING)]
 
 
 @mutation("lck-never-safe", "locks are granted without safe delivery", "lock exclusion")
@@ -74,12 +74,12 @@ def _lck_job_forgotten() -> Patches:
 @mutation("lck-nobody-stops", "holders dropped by a merge get no time to stop", "lock exclusion")
 def _lck_nobody_stops() -> Patches:
     # The ledger gives the clients of a restarted daemon the same time, which would hide the fault.
-    return [(quarantine, "STOPPING", 0.0), (Ledger, "has_stopping_clients", False)]
+    return [(quarantine, "STOPPING", 0.0), (Ledger, "wait_for_clients", lambda self, until: None)]
 
 
 @mutation("lck-never-in-doubt", "restarted nodes grant locks without a grace period", "lock exclusion")
 def _lck_never_in_doubt() -> Patches:
-    return never_blind()
+    return never_waits()
 
 
 @mutation("lck-kept-for-ever", "a released lock can always be retaken locally", "lock exclusion")

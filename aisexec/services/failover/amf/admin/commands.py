@@ -22,7 +22,7 @@ from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import pack_page
@@ -111,7 +111,7 @@ class Commands:
             self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.NOT_EXIST))
             return
         lines = []
-        if self._ledger.is_two_node and not table.may_assign:  # one of two nodes has started alone
+        if self._ledger.fences.is_two_node and not table.may_assign:  # one of two nodes has started alone
             lines += [
                 gone_hint(node.name) for node in table.cluster.nodes if node.nodeid not in table.present
             ]
@@ -121,7 +121,7 @@ class Commands:
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.next_step and not service.next_step.startswith(SEE_WHY):
                 lines.append(f"Next step: {service.next_step}")
-        waits = *self._ledger.waiting_for(Use.SERVICES), *self._takeover.reverted.waiting_for()
+        waits = self._ledger.explain.waiting_for(Use.SERVICES)
         lines += [f"Waiting for {what}." for what in waits]
         self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, lines))
 
@@ -129,6 +129,7 @@ class Commands:
         request = AMF_WHAT_IF_REQUEST.unpack(message)
         packed = payload(message, AMF_WHAT_IF_REQUEST.size, 4 * request.nodes)
         nodes = struct.unpack(f"<{request.nodes}I", packed)
+        self._takeover.count_workload()
         rows = list(what_if(self._status.table, frozenset(nodes), self._health, self._takeover))
         self._context.respond(client.id, pack_rows(AmfRequest.WHAT_IF, CsError.OK, rows, request.skip))
 
@@ -162,10 +163,10 @@ class Commands:
             return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
         if self._ledger.has_provider and not self._context.quorate:
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
-        needs_lease = self._ledger.may_be_replaced(Use.SERVICES)
-        if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.can_lift_leases:
+        needs_lease = self._ledger.decision.may_be_replaced(Use.SERVICES)
+        if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.explain.can_lift_leases:
             absent = sorted(self._context.options.addresses.keys() - self._ledger.members)
-            names = ", ".join(map(self._ledger.name_of, absent)) or "the absent nodes"
+            names = ", ".join(map(self._ledger.fences.name_of, absent)) or "the absent nodes"
             text = (
                 f"{names} could get quorum without knowing of the maintenance, and start the services again"
             )
@@ -179,16 +180,16 @@ class Commands:
 
     def _fence(self, client: Client, name: str) -> Verdict:
         """Start fencing a node. That can take minutes, so the client reads the result from cmap."""
-        ledger, nodeid = self._ledger, self._ledger.find_node(name)
+        ledger, nodeid = self._ledger, self._ledger.fences.find_node(name)
         if client.uid:
             return Verdict(CsError.BAD_OPERATION, "only root may fence a node")
         if nodeid is None:
             return Verdict(CsError.NOT_EXIST, f"there is no node {name}")
         if nodeid == self._context.nodeid:
             return Verdict(CsError.BAD_OPERATION, "a node cannot fence itself; run this on another node")
-        if not (ledger.fencing.config.is_configured and ledger.fencing.config.has_device(nodeid)):
+        if not ledger.fences.with_device([nodeid]):
             return Verdict(CsError.BAD_OPERATION, "corosync.conf has no fence device for this node")
-        if ledger.term is None:
+        if ledger.decision.term is None:
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
 
         def publish(state: str) -> None:
@@ -198,12 +199,12 @@ class Commands:
             publish(f"{RequestState.FAILED}: {problem}" if problem else RequestState.FENCED)
 
         publish(RequestState.RUNNING)
-        ledger.fence(nodeid, "an operator has asked for it", on_done)
+        ledger.fences.fence(nodeid, "an operator has asked for it", on_done)
         return Verdict(CsError.OK)
 
     def _ensure_off(self, client: Client, name: str, since: str) -> Verdict:
         """Answer dlm_controld's fence agent, which repeats the request until it succeeds."""
-        nodeid = self._ledger.find_node(name)
+        nodeid = self._ledger.fences.find_node(name)
         if client.uid:
             return Verdict(CsError.BAD_OPERATION, "only root may fence a node")
         if nodeid is None or nodeid == self._context.nodeid:
@@ -213,30 +214,17 @@ class Commands:
         wait = self._dlm_fencing.ensure_off(nodeid, int(since))
         return Verdict(CsError.BAD_OPERATION, f"waiting for {wait}") if wait else Verdict(CsError.OK)
 
-    def _confirm_stopped(self, nodeid: int) -> Verdict:
-        if self._ledger.term is None or not self._status.synchronised:
-            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
-        if not self._status.participates:
-            return Verdict(CsError.BAD_OPERATION, MISMATCHED)
-        self._takeover.confirm_stopped(nodeid)
-        self._context.log(LOG_NOTICE, f"An operator has declared that node {nodeid} runs no services")
-        return Verdict(CsError.OK)
-
     def _declare_gone(self, name: str) -> Verdict:
         """Accept an operator's word that a lost node is off. Locks need this for nodes without units, too."""
         target = find_entity(self._status.table.cluster, name)
         if target is not None and target.entity is not Entity.NODE:
             return Verdict(CsError.INVALID_PARAM, "only a node can be declared gone")
-        nodeid = self._ledger.find_node(name) if target is None else target.number
+        nodeid = self._ledger.fences.find_node(name) if target is None else target.number
         if nodeid is None:
             return Verdict(CsError.NOT_EXIST, f"there is no {name}")
-        if nodeid in self._context.members and self._takeover.reverted.may_run_services(nodeid):
-            return self._confirm_stopped(nodeid)
         if nodeid in self._context.members:
             return Verdict(CsError.BAD_OPERATION, "the node is still a member of the cluster")
-        if not self._ledger.confirm_off(nodeid):
-            return Verdict(
-                CsError.BAD_OPERATION, NO_QUORUM
-            )
+        if not self._ledger.fences.confirm_off(nodeid):
+            return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
         self._context.log(LOG_NOTICE, f"An operator has declared node {nodeid} powered off")
         return Verdict(CsError.OK)

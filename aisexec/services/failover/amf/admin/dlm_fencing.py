@@ -14,7 +14,7 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE, Configuration
 
 MEMBER_GRACE: Final = 60.0
@@ -57,7 +57,7 @@ class DlmFencing:
         for nodeid in change.joined:
             peer = self._peer(nodeid)
             peer.joined_at, peer.idle_at = context.now, -inf
-            if nodeid in self._ledger.memory.confirmed_off:
+            if nodeid in self._ledger.fences.confirmed_off:
                 peer.off_until = context.now, context.wall_time / 1e9
 
     def on_node_idle(self, nodeid: int) -> None:
@@ -69,7 +69,7 @@ class DlmFencing:
 
         `fail_time` is this node's wall clock, rounded down to seconds.
         """
-        context, peer, name = self._context, self._peer(nodeid), self._ledger.name_of(nodeid)
+        context, peer, name = self._context, self._peer(nodeid), self._ledger.fences.name_of(nodeid)
         failed_at = context.now - (context.wall_time / 1e9 - fail_time)
         # Both clocks have to agree, so that a step of the wall clock cannot make an old proof look new.
         was_off = peer.off_until[0] >= failed_at + 1 and peer.off_until[1] >= fail_time + 1
@@ -83,28 +83,30 @@ class DlmFencing:
     def _is_off(self, nodeid: int) -> bool:
         ledger = self._ledger
         is_absent = nodeid not in self._context.members
-        return is_absent and nodeid in ledger.memory.confirmed_off and ledger.has_left(nodeid, Use.ALL)
+        is_confirmed = is_absent and nodeid in ledger.fences.confirmed_off
+        return is_confirmed and ledger.decision.has_left(nodeid, Use.ALL)
 
     def _wait(self, nodeid: int, failed_at: float) -> str:
         """Return what recovery waits for, and request a fence if nothing else would end the wait."""
         context, ledger, peer = self._context, self._ledger, self._peer(nodeid)
-        name, is_member = ledger.name_of(nodeid), nodeid in context.members
+        name, is_member = ledger.fences.name_of(nodeid), nodeid in context.members
         confirm = f"power it off and run: aisctl node confirm-off {name}"
-        if ledger.term is None:
+        if ledger.decision.term is None:
             return "quorum"
         is_idle = peer.idle_at >= failed_at - NOTICE_DELAY_MAX or nodeid in self._takeover.idle
-        if is_idle and (is_member or ledger.has_left(nodeid, Use.SERVICES)):
+        if is_idle and (is_member or ledger.decision.has_left(nodeid, Use.SERVICES)):
             advice = f"if it is not going to, run: aisctl node fence {name}"
             return f"{name}, which has come back without locks, to start dlm_controld; {advice}"
         if self._status.table.is_in_maintenance(nodeid):
             return f"the maintenance of {name} to end; to recover before that, {confirm}"
-        if ledger.is_awaited(nodeid) or nodeid in ledger.known_off or nodeid in ledger.failed_stops:
+        fences = ledger.fences
+        if nodeid in {*ledger.decision.awaited(Use.ALL), *fences.known_off, *fences.failed_stops}:
             return f"fencing of {name}"
-        config = ledger.fencing.config
+        config = ledger.fences.fencing.config
         if not (config.is_configured and config.has_device(nodeid) and config.always_powers_off(nodeid)):
             return f"an operator, because fencing does not power off {name}; {confirm}"
         # Two nodes whose partition has healed each ask about the other.
-        grace = MEMBER_GRACE + ledger.fence_race_delay(context.nodeid, nodeid)
+        grace = MEMBER_GRACE + ledger.fences.race_delay(context.nodeid, nodeid)
         if is_member and context.now < max(failed_at, peer.joined_at) + grace:
             return f"{name} to restart dlm_controld; it is fenced if that takes more than {grace:g} s"
         if context.now >= peer.next_request_at:
@@ -116,4 +118,4 @@ class DlmFencing:
             peer.next_request_at = self._context.now + RETRY_DELAY
 
         peer.next_request_at = inf
-        self._ledger.fence(nodeid, "it may still hold locks of DLM", on_done)
+        self._ledger.fences.fence(nodeid, "it may still hold locks of DLM", on_done)

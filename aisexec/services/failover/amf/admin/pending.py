@@ -58,7 +58,8 @@ class PendingCommands:
 
     def submit(self, client: int, command: AdminCommand) -> None:
         """Multicast a command, and answer the client later."""
-        self._pending[client] = Pending(command, self._context.now + TIMEOUT_LEASES * self._ledger.lease)
+        timeout = TIMEOUT_LEASES * self._ledger.decision.lease
+        self._pending[client] = Pending(command, self._context.now + timeout)
         self._send(command)
         self._poll_later()
 
@@ -89,10 +90,10 @@ class PendingCommands:
                 self._answer(client, CsError.OK)
             elif self._context.now >= pending.deadline:
                 self._answer(client, CsError.BAD_OPERATION, _describe_timeout(pending))
-            elif pending.progress is Progress.DROPPED and self._ledger.term is not None:
+            elif pending.progress is Progress.DROPPED and self._ledger.decision.term is not None:
                 pending.progress = Progress.SENT
                 self._send(pending.command)
-            elif pending.progress is Progress.DROPPED and not self._ledger.is_deciding:
+            elif pending.progress is Progress.DROPPED and not self._ledger.decision.is_deciding:
                 self._answer(client, CsError.BAD_OPERATION, NO_QUORUM)
         self._poll_later()
 
@@ -100,7 +101,7 @@ class PendingCommands:
         table = self._status.table
         if command.operation is Operation.MAINTENANCE_ON:
             nodes = filter(table.is_in_maintenance, table.present & table.nodes.keys())
-            if not all(map(self._ledger.is_known_unleased, nodes)):
+            if not all(map(self._ledger.explain.is_unleased, nodes)):
                 return False
         return self._context.machine.is_synced(ADMIN_STATE_FILE)
 

@@ -51,12 +51,12 @@ def _with_release(
     ledger, nodeid = takeover.ledger, max(sorted(awaited), key=health.release_of, default=source.nodeid)
     release = health.release_of(nodeid)
     if release is Release.OPERATOR:
-        note = f"nobody until {ledger.name_of(nodeid)} is confirmed off; then {target.label}"
+        note = f"nobody until {ledger.fences.name_of(nodeid)} is confirmed off; then {target.label}"
         return row._replace(note=note, presence=release)
     if release is Release.FENCE:
-        seconds = ledger.fence_race_delay(target.nodeid, nodeid)
+        seconds = ledger.fences.race_delay(target.nodeid, nodeid)
     else:
-        seconds = ledger.takeover_time(source.nodeid, takeover.stop_times.of_unit(source))
+        seconds = ledger.explain.takeover_time(source.nodeid, takeover.stop_times.of_unit(source))
     after = round(1000 * seconds)
     return row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
 

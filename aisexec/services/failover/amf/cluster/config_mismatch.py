@@ -42,5 +42,4 @@ class ConfigMismatch:
         if message.ring != self._status.ring_seq or nodeid not in self._status.table.mismatched:
             return False
         self._takeover.idle.add(nodeid)
-        self._takeover.release()
         return True

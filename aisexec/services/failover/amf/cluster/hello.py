@@ -10,7 +10,7 @@ meanwhile. No timeout ends the wait for a member, whatever its amf.conf.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
+from collections.abc import Set
 
 from aisexec.services.base.service import Context
 from aisexec.services.durable.messages import SERVICE as DURABLE
@@ -20,15 +20,12 @@ from aisexec.services.ledger.engine import Ledger
 
 
 class Handshake:
-    """Tracks the hellos of the current ring, and calls `on_change` when a `Go` may be due."""
+    """Tracks the hellos of the current ring."""
 
-    def __init__(
-        self, context: Context, status: NodeStatus, ledger: Ledger, on_change: Callable[[], None]
-    ) -> None:
+    def __init__(self, context: Context, status: NodeStatus, ledger: Ledger) -> None:
         self._context = context
         self._status = status
         self._ledger = ledger
-        self._on_change = on_change
         self._ring = 0
         self._received: set[int] = set()
         self.sent_unsure = False
@@ -74,9 +71,5 @@ class Handshake:
         """Record a member's hello, unless it was sent for an earlier ring."""
         if hello.ring == self._status.ring_seq & LOW_32_BITS:
             self._received.add(nodeid)
-        if not self._status.awaited or hello.ring != self._ring:
-            return
-        if not hello.unsure:
+        if hello.ring == self._ring and not hello.unsure:
             self._status.awaited.discard(nodeid)
-            if not self._status.awaited:
-                self._on_change()

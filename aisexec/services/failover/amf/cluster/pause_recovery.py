@@ -1,6 +1,6 @@
 """Finds out whether services may continue after a pause of the machine has let their lease expire.
 
-Meanwhile the guard keeps them frozen, or has stopped them (docs/internals/ledger.md, "Pauses").
+Meanwhile the guard keeps them frozen, or has stopped them (docs/internals/amf.md, "Pauses").
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ class PauseRecovery:
     def begin(self) -> bool:
         """Handle the lease's expiry. Return False if no recent pause explains it."""
         if not self.is_waiting:
-            self._deadline = self._lease.resumed_at + self._ledger.lease
+            self._deadline = self._lease.resumed_at + self._ledger.decision.lease
             if self._context.now >= self._deadline:
                 return False
             text = (
                 "The lease expired after a pause of this node; checking whether another node has taken over"
             )
             self._context.log(LOG_NOTICE, text)
-            self._lineage = self._ledger.memory.lineage
+            self._lineage = self._ledger.decision.lineage
             self._timer = self._context.call_later(0.0, self._check)
         return True
 
@@ -54,18 +54,17 @@ class PauseRecovery:
 
     @property
     def _may_have_missed_term(self) -> bool:
-        return self._ledger.memory.lineage != self._lineage
+        return self._ledger.decision.lineage != self._lineage
 
     def _check(self) -> None:
-        context, ledger, lease = self._context, self._ledger, self._lease
+        context, lease = self._context, self._lease
         self._timer = None
-        may_act = lease.valid and (ledger.term is not None or not ledger.has_provider)
         if self._may_have_missed_term or context.now >= self._deadline:
             self._on_failed()
-        elif may_act and lease.seconds > 0:
+        elif lease.valid and lease.seconds > 0:
             context.log(LOG_NOTICE, "No other node has taken over during the pause; the lease is renewed")
             lease.start()
         else:
             self._timer = context.call_later(RENEWAL, self._check)
-            if may_act:
+            if lease.valid:
                 lease.request_renewal()

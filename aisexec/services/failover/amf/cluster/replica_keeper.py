@@ -11,6 +11,7 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.base.timers import Alarm
+from aisexec.services.durable.voters import current_voters, voters
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RecordStatus, ReplicaReport, RestoreAttribute, Send
@@ -19,9 +20,8 @@ from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE, unpa
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec.services.failover.amf.table.replica_record import DataState, ReplicaRecord, record_key
 from aisexec.services.failover.amf.table.state import Table, has_one_primary
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
-from aisexec.services.ledger.voters import current_voters, voters
 
 POLL_INTERVAL_MIN: Final = 0.005
 POLL_INTERVAL_MAX: Final = 1.0
@@ -96,7 +96,7 @@ class ReplicaKeeper:
     def on_data_loss_accepted(self, instance: int) -> None:
         """Take the record that an operator has forced for the newest one."""
         cluster = self._status.table.cluster
-        self._certain[cluster.groups[cluster.instances[instance].group].label] = self._ledger.memory.lineage
+        self._certain[cluster.groups[cluster.instances[instance].group].label] = self._ledger.decision.lineage
         self._save()
 
     @property
@@ -115,7 +115,8 @@ class ReplicaKeeper:
     @property
     def may_be_fenced(self) -> bool:
         """True while the absent one of two nodes may fence this one, and take over with what it knows."""
-        return self._status.table.retained is not None and self._ledger.is_fence_required_here
+        decision = self._ledger.decision
+        return self._status.table.retained is not None and decision.requires_fence and not decision.is_sole
 
     def update(self) -> None:
         """Send the report and the changes of records that are due, and clear local replicas for promotion."""
@@ -148,17 +149,17 @@ class ReplicaKeeper:
         self.update()
 
     def _send_report(self) -> None:
-        term = self._ledger.term
+        term = self._ledger.decision.term
         records = []
         for group in self._groups:
             name = record_key(group).name
-            is_certain = term is not None and self._is_certain(group, term.id.time)
+            is_certain = term is not None and self._is_certain(group, term.time)
             if is_certain:
-                self._certain[group.label] = self._ledger.memory.lineage
+                self._certain[group.label] = self._ledger.decision.lineage
                 self._remembered.add(name)
             stored = self._on_disk.get(group.label, 0)
             records.append(RecordStatus(group.number, stored, is_certain, name in self._remembered))
-        report = ReplicaReport(self._status.ring_seq, term.id.time if term else 0, tuple(records))
+        report = ReplicaReport(self._status.ring_seq, term.time if term else 0, tuple(records))
         if report != self._report:
             self._report = report
             self._send(report)
@@ -168,7 +169,7 @@ class ReplicaKeeper:
         table = self._status.table
         if self._may_peer_continue(group):
             self._certain.pop(group.label, None)
-        if self._certain.get(group.label) == self._ledger.memory.lineage or self._is_primary(group):
+        if self._certain.get(group.label) == self._ledger.decision.lineage or self._is_primary(group):
             return True
         statuses = table.record_statuses(group)
         if not statuses or table.replica_reports[self._status.nodeid].term != term:
@@ -183,7 +184,7 @@ class ReplicaKeeper:
     def _may_peer_continue(self, group: Group) -> bool:
         """Return True if the primary is on the absent one of two nodes, which nothing keeps from writing."""
         table, ledger = self._status.table, self._ledger
-        if ledger.may_be_replaced(Use.SERVICES) or ledger.is_fence_required_here:
+        if ledger.decision.may_be_replaced(Use.SERVICES) or ledger.decision.requires_fence:
             return False
         return any(
             one.may_be_active and table.cluster.units[unit].nodeid not in table.present
@@ -246,10 +247,10 @@ class ReplicaKeeper:
         if not self._is_committed(group, record):
             return False
         self._committed[group.label] = record
-        is_certain = self._certain.get(group.label) == self._ledger.memory.lineage
+        is_certain = self._certain.get(group.label) == self._ledger.decision.lineage
         is_current = is_certain and table.data_state(group, here) is DataState.CURRENT
         is_assigned = self._local.host.mode is Mode.RUN or self._status.is_leaving
-        may_act = is_assigned and table.may_assign and self._ledger.term is not None
+        may_act = is_assigned and table.may_assign and self._ledger.decision.term is not None
         if not may_act or self.may_be_fenced or self._is_proposing(group) or self._active_unit(group) is None:
             return False
         if not (is_current or self._is_primary(group)):
@@ -269,8 +270,8 @@ class ReplicaKeeper:
         """Delete the records while a member has no ledger, and so promotes without updating them."""
         table = self._status.table
         for group in self._groups:
-            if self._ledger.term is not None:
-                self._certain[group.label] = self._ledger.memory.lineage
+            if self._ledger.decision.term is not None:
+                self._certain[group.label] = self._ledger.decision.lineage
             key = record_key(group)
             if table.attributes.value(key) is not None and not self._is_proposing(group):
                 self._proposed[group.label] = version = table.replica_record(group).version + 1

@@ -22,17 +22,16 @@ class SelfFencing:
         self._takeover = takeover
         self._lease = lease.lease
         self._has_guard_failed = False
-        watchdog.condition = Condition(self._objection, self._is_harmless, takeover.ledger.set_reset_time)
+        watchdog.condition = Condition(self._objection, self._is_harmless, takeover.set_reset_time)
 
     def after_guard_event(self, event: ProgramEvent) -> None:
-        """Tell the ledger whether a stop has failed and has not succeeded since."""
+        """Note whether a stop has failed and has not succeeded since."""
         if isinstance(event, StopFailed) and not self._has_guard_failed:
             text = f"The guard cannot stop all services, and keeps trying: {event.problem}"
             self._local.host.context.log(LOG_ERR, text)
         if isinstance(event, StopFailed | Clean):
             self._has_guard_failed = isinstance(event, StopFailed)
-        is_failing = self._has_guard_failed or bool(self._local.neighbours.unstoppable)
-        self._takeover.ledger.report_failed_stop(is_failing)
+        self._takeover.has_failed_stop = self._has_guard_failed or bool(self._local.neighbours.unstoppable)
 
     def _is_harmless(self) -> bool:
         """Return True if nothing runs here that another node may take over."""
@@ -40,7 +39,7 @@ class SelfFencing:
 
     def _objection(self) -> str:
         """Return why the watchdog must not be fed, or an empty string."""
-        if self._takeover.ledger.must_reset:
+        if self._takeover.ledger.fences.must_reset:
             return "a service cannot be stopped"
         if self._is_harmless() or (self._status.is_guard_ready and self._lease.seconds > 0):
             return ""

@@ -13,8 +13,8 @@ from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import RenewLease, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, is_in_maintenance_by_file
-from aisexec.services.ledger.messages import Use
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
@@ -46,7 +46,7 @@ class ServiceLease:
         self._on_expired = on_expired
         self.lease = Lease(
             self._context,
-            lambda: takeover.ledger.lease,
+            lambda: takeover.ledger.decision.lease,
             lambda: local.is_busy or self._has_work,
             lambda serial: send(RenewLease(serial)),
             self._on_lease_over,
@@ -57,6 +57,8 @@ class ServiceLease:
         """True if the last lease that this daemon has given the guard has no end."""
         self._inherited_end: float | None = None
         """The latest end of the lease that an earlier daemon has given the guard."""
+        self._inputs: object = None
+        """What `_update_limit` depends on, when it last ran."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
 
     @property
@@ -77,14 +79,32 @@ class ServiceLease:
     @property
     def _may_wait_after_pause(self) -> bool:
         """False with a watchdog, which would reset a node that waits, and which lets time replace a fence."""
-        return self._local.is_busy and not (self._readoption.is_pending or self._takeover.ledger.has_watchdog)
+        return self._local.is_busy and not (self._readoption.is_pending or self._takeover.has_watchdog)
+
+    @property
+    def has_lapsed(self) -> bool:
+        """True if other nodes may have taken over since the last renewal."""
+        return self._takeover.may_be_replaced and self.lease.seconds <= 0
+
+    def update(self) -> None:
+        """Rule LEASE: renew only in a settled term, and lift the limit only if every charter does."""
+        status, decision = self._status, self._takeover.ledger.decision
+        may_hold = status.synchronised and status.participates and decision.may_hold
+        inputs = (
+            status.ring_seq, may_hold, decision.term, decision.unleased, decision.kept, status.is_ready,
+            status.table.is_in_maintenance(status.nodeid), self._readoption.is_pending,
+        )  # fmt: skip
+        self.lease.valid = may_hold and self._takeover.claim is not Claim.NOTHING
+        if inputs != self._inputs:
+            self._inputs = inputs
+            self._update_limit()
 
     def start_if_needed(self) -> None:
         """Start renewing the lease if this node has been assigned work, or may keep what it has."""
         if not self.lease.is_running and (self._has_work or self._keeps_inherited_work):
             self.lease.start()
         if self._readoption.is_pending and self._inherited_end is None:
-            self._inherited_end = self._context.now + self._takeover.ledger.lease
+            self._inherited_end = self._context.now + self._takeover.ledger.decision.lease
             self._limit_inherited_lease()
 
     def _limit_inherited_lease(self) -> None:
@@ -92,34 +112,28 @@ class ServiceLease:
 
         The guard does not tell when its lease ends, so sending it a later time than now could extend it.
         """
-        context, status, ledger = self._context, self._status, self._takeover.ledger
+        context, ledger = self._context, self._takeover.ledger
         assert self._inherited_end is not None
         if self._guard_lease_end or not self._local.is_busy:
             return
-        stored = context.machine.load(ADMIN_STATE_FILE)
-        in_maintenance = is_in_maintenance_by_file(status.table, stored, status.nodeid)
-        if ledger.may_inherit_unlimited_lease(in_maintenance=in_maintenance):
-            self._inherited_end = context.now + max(ledger.lease, RENEWAL)
+        if Use.SERVICES in ledger.decision.inherited:
+            self._inherited_end = context.now + max(ledger.decision.lease, RENEWAL)
         if (left := self._inherited_end - context.now) > _MOMENT:
             context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
         else:
             context.machine.programs.lease(context.now)
 
-    def update_maintenance(self) -> None:
+    def _update_limit(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
         status, before = self._status, self._status.in_maintenance
         if self._readoption.is_pending and not status.is_ready:
             return  # the guard keeps the earlier daemon's lease until the table shows what runs here
-        ledger, is_wanted = self._takeover.ledger, status.table.is_in_maintenance(status.nodeid)
-        if is_wanted and status.participates:  # a mismatched node would not hear that maintenance has ended
-            ledger.want_unleased(True)
-        status.in_maintenance = is_wanted and (ledger.is_unleased or not ledger.may_be_replaced(Use.SERVICES))
-        may_act = status.synchronised and (ledger.term is not None or not ledger.has_provider)
-        if before and not status.in_maintenance and may_act:
-            self.lease.restart()  # the `Go` that would renew it may not have arrived yet
+        is_wanted = status.table.is_in_maintenance(status.nodeid)
+        status.in_maintenance = is_wanted and Use.SERVICES in self._takeover.ledger.decision.unleased
         if self._readoption.is_pending:
             if status.in_maintenance is not before:
-                self._extend_guard_lease(self._context.rotation_began_at + self._takeover.ledger.lease)
+                seconds = self._takeover.ledger.decision.lease
+                self._extend_guard_lease(self._context.rotation_began_at + seconds)
         elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
             self.lease.start()  # it expired while it was not needed
         if self._guard_lease_end and not self._readoption.is_pending:
@@ -129,8 +143,10 @@ class ServiceLease:
         if self.pause_recovery.is_waiting:
             return
         ledger = self._takeover.ledger
-        grace = ledger.lease if self._may_wait_after_pause else 0.0
-        self._context.machine.programs.allow_pause(grace, is_fenced=ledger.is_off_before_takeover)
+        grace = ledger.decision.lease if self._may_wait_after_pause else 0.0
+        config = ledger.fences.fencing.config
+        is_fenced = ledger.decision.is_fenced_first and config.always_powers_off(self._status.nodeid)
+        self._context.machine.programs.allow_pause(grace, is_fenced=is_fenced)
         self._guard_lease_end = until
         self.is_unlimited = not self._takeover.may_be_replaced
         extra = UNLIMITED_LEASE if self.is_unlimited else 0.0
@@ -146,7 +162,7 @@ class ServiceLease:
     def _stop_services(self) -> None:
         self.pause_recovery.cancel()
         self._context.machine.programs.allow_pause(0.0)
-        seconds = self._takeover.ledger.lease
+        seconds = self._takeover.ledger.decision.lease
         text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
         self._context.log(LOG_WARNING, text)
         self._on_expired()

@@ -44,6 +44,7 @@ _TRANSITIONS: Final[Mapping[tuple[Lifecycle, LifecycleEvent], Lifecycle]] = {
     (Lifecycle.RUNNING, LifecycleEvent.STOP_WHILE_IDLE): Lifecycle.LEAVING,
     (Lifecycle.RUNNING, LifecycleEvent.STOP_WHILE_COUNTED_ON): Lifecycle.LEAVING,
     (Lifecycle.LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
+    (Lifecycle.STARTING_LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
 }
 """Any other event leaves the state unchanged, such as a second stop request or a restart of the guard."""
 
@@ -60,6 +61,8 @@ class NodeStatus:
     """True from the end of synchronisation until the next membership change."""
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
+    all_report: bool = False
+    """True if every participating member sends `Keep`. Otherwise their rows in the table stand for that."""
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
     lifecycle: Lifecycle = Lifecycle.STARTING

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from aisexec.services.base.lease import RENEWAL
@@ -10,6 +11,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.reload_barrier import ReloadBarrier
@@ -29,6 +31,7 @@ from aisexec.services.failover.amf.messages import (
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, is_in_maintenance_by_file
 from aisexec.services.fencing.unfencing import LocalServices
+from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 RESTARTED: Final = "node restarted"
@@ -36,7 +39,11 @@ RESTARTED: Final = "node restarted"
 
 
 class Supervisor:
-    """Sets the runner's mode, and sends this node's `Hello`, `NodeIdle`, `NodeRunning` and `NodeLeaving`."""
+    """Sets the runner's mode, and sends this node's `Hello`, `NodeIdle`, `NodeRunning` and `NodeLeaving`.
+
+    Its handlers only change state. The engine calls `settle` after each input, or when `on_change` asks for
+    it.
+    """
 
     def __init__(
         self,
@@ -46,6 +53,7 @@ class Supervisor:
         sync: TableSync,
         takeover: Takeover,
         handshake: Handshake,
+        on_change: Callable[[], None],
     ) -> None:
         self._context = context = local.host.context
         self._status = status
@@ -54,9 +62,12 @@ class Supervisor:
         self._sync = sync
         self._takeover = takeover
         self._handshake = handshake
+        self._on_change = on_change
+        self._are_all_units_due = False
+        self.holdings = Holdings(status, send, local)
         self.maintenance = Maintenance(context, status, send)
         self.mismatch = ConfigMismatch(status, send, takeover)
-        self.barrier = ReloadBarrier(status, send, local, self.reconcile)
+        self.barrier = ReloadBarrier(status, send, local, self.recheck)
         self.readoption = Readoption(context, status, local, self._on_readoption_refused)
         self.service_lease = ServiceLease(
             status, send, local, takeover, self.readoption, self._on_lease_expired
@@ -71,8 +82,8 @@ class Supervisor:
         """The ring in which `NodeLeaving` was delivered. It counts only for that ring, so it is repeated."""
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
-        self._unfencing = takeover.ledger.unfencing
-        self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self._on_unfencing)
+        self._unfencing = takeover.ledger.fences.unfencing
+        self._unfencing.services = LocalServices(self._is_idle, self._stop_for_unfencing, self.recheck)
 
     # The runner's mode.
 
@@ -82,6 +93,7 @@ class Supervisor:
         is_ready = status.is_ready and not self._must_report_idle
         # Anything started while `NodeRunning` is in flight would be erased from the table on its delivery.
         may_follow = is_ready and status.synchronised and status.table.may_assign and not self._is_reporting
+        may_follow &= self.service_lease.lease.valid
         if may_follow:
             self.readoption.finish()
         is_readopting = status.has_units and not self._must_report_idle and self.readoption.is_pending
@@ -97,33 +109,80 @@ class Supervisor:
         released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
         return released or host.mode is not before
 
-    def reconcile(self) -> None:
-        """Update the mode, re-evaluate all local units, and send any report or hello that is due."""
-        self.update_mode()
-        self._local.reconcile_all()
-        self.report_if_due()
-        self.repeat_hello_if_sure()
+    def recheck(self) -> None:
+        """Have the next `settle` re-evaluate all local units."""
+        self._are_all_units_due = True
+        self._on_change()
+
+    def settle(self, units: Iterable[int]) -> bool:
+        """Bring the lease, the local units and this node's reports into line with the state.
+
+        `units` are those whose rows have changed. Return True if the mode has changed, which affects all.
+        """
+        self.update_lease()
+        has_new_mode = self.update_mode()
+        self.service_lease.update()  # re-adoption may have ended
+        self._start_and_confirm_lease()
+        are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
+        if are_all_due:
+            self._local.reconcile_all()
+        else:
+            self._local.reconcile(units)
+        self._report_if_due()
+        self._report_holdings()
+        if self._handshake.sent_unsure and self._status.synchronised and not self._is_unsure:
+            self.send_hello()
+        return has_new_mode
 
     def update_lease(self) -> None:
+        """Follow the ledger's decision. A lease that has lapsed is renewed without what it has covered."""
+        lease = self.service_lease
+        if not lease.lease.valid and lease.has_lapsed and not lease.pause_recovery.is_waiting:
+            self.holdings.forget()
+        self._update_wish()
+        lease.update()
+
+    def _start_and_confirm_lease(self) -> None:
         """Start the lease if this node has work, and confirm it if maintenance has ended."""
         status = self._status
         self.service_lease.start_if_needed()
         is_steady = not (self.readoption.is_pending or self._local.host.mode is Mode.STOP)
         if status.synchronised and status.is_guard_ready and is_steady and not status.in_maintenance:
             self.maintenance.confirm_lease()
-        # The other nodes may rely on this node's lease again once its guard enforces one or runs nothing.
-        is_limited = self.service_lease.lease.is_running and not self.service_lease.is_unlimited
-        is_enforced = is_limited or not self._local.is_busy
-        is_known = status.is_guard_ready and not self.readoption.is_pending
-        has_lease = is_enforced and (is_known if status.table.cluster.units else self._local.is_known)
-        is_wanted = status.in_maintenance or status.table.is_in_maintenance(status.nodeid)
-        if status.synchronised and has_lease and not is_wanted:
-            self._takeover.ledger.want_unleased(False)
+
+    @property
+    def may_run_unleased(self) -> bool:
+        """False once this node's guard is known to enforce a lease, or to run nothing."""
+        lease = self.service_lease
+        if lease.lease.is_running and not (lease.is_unlimited or self.readoption.is_pending):
+            return False
+        return not self._local.is_known or self._local.is_busy
+
+    def _update_wish(self) -> None:
+        """Ask for no lease while the table, or the file until the table has its news, shows maintenance."""
+        status = self._status
+        if not status.participates:  # this node gets no work, and would not hear that maintenance has ended
+            self._takeover.wants_unleased = False
+        elif status.table.is_in_maintenance(status.nodeid):
+            self._takeover.wants_unleased = True
+        elif status.synchronised and (status.is_ready or not status.has_units):
+            self._takeover.wants_unleased = False
 
     def on_start(self) -> None:
-        """Tell the ledger of maintenance at once: after an upgrade from 1.3.4, only AMF's file has it."""
-        if self._is_in_maintenance_by_file:
-            self._takeover.ledger.want_unleased(True)
+        """Keep this node's maintenance, so that a restart of the daemon changes no charter."""
+        self._takeover.wants_unleased = self._is_in_maintenance_by_file
+
+    def record_holdings(self) -> None:
+        """Note what this node holds, because the `Go` that has allowed it is about to end."""
+        if not self._must_report_idle:
+            self.holdings.record()
+
+    def _report_holdings(self) -> None:
+        status = self._status
+        is_due = status.synchronised and status.all_report and self._takeover.claim is Claim.OWN
+        is_void = self._must_report_idle or self.service_lease.pause_recovery.is_waiting
+        if is_due and status.participates and not is_void:
+            self.holdings.report()
 
     @property
     def _is_in_maintenance_by_file(self) -> bool:
@@ -133,11 +192,12 @@ class Supervisor:
     def void_assignments(self, reason: str) -> None:
         """Make this node stop everything and then report that it is idle, for the given reason."""
         self._must_report_idle, self._idle_reason = True, reason
+        self.holdings.forget()
 
     def _on_readoption_refused(self) -> None:
         if self._status.is_ready:  # otherwise the units stop anyway
             self.void_assignments("services could not be re-adopted")
-        self.reconcile()
+        self.recheck()
 
     def _on_lease_expired(self) -> None:
         self.void_assignments("lease expired without quorum")
@@ -145,9 +205,9 @@ class Supervisor:
         if now < self._lease_expired_at + RENEWAL:
             # A ring of one node delivers without the token, which alone renews the lease. Without this delay
             # the node would get work and lose it again in a tight loop.
-            self._report_delay = self._context.call_later(RENEWAL, self.reconcile)
+            self._report_delay = self._context.call_later(RENEWAL, self.recheck)
         self._lease_expired_at = now
-        self.reconcile()
+        self.recheck()
 
     # Unfencing.
 
@@ -160,11 +220,7 @@ class Supervisor:
             return
         if not (status.table.is_in_maintenance(status.nodeid) or self._is_in_maintenance_by_file):
             self.void_assignments("the node has no access to fenced storage")
-            self.reconcile()
-
-    def _on_unfencing(self) -> None:
-        self.reconcile()
-        self.update_lease()
+            self.recheck()
 
     # Hello.
 
@@ -177,19 +233,13 @@ class Supervisor:
         return not self._local.runs_only(lambda unit: is_listed)
 
     def send_hello(self) -> None:
-        """Send this node's hello."""
+        """Send this node's hello, after its report of what it holds."""
+        self._report_holdings()
         self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
-
-    def repeat_hello_if_sure(self) -> None:
-        """Send another hello if the last one was unsure and the table now covers what runs here."""
-        if self._handshake.sent_unsure and self._status.synchronised and not self._is_unsure:
-            self.send_hello()
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
         """Handle a member's hello, which may be the last one that this node's claim was waiting for."""
         self.readoption.on_hello(nodeid)
-        if self.readoption.is_pending:
-            self.report_if_due()
         self._handshake.on_hello(nodeid, hello)
 
     # Reports of what runs here.
@@ -198,7 +248,7 @@ class Supervisor:
     def _is_reporting(self) -> bool:
         return self._report_in_ring == self._status.ring_seq
 
-    def report_if_due(self) -> None:
+    def _report_if_due(self) -> None:
         """Tell the cluster what runs on this node, if the table is wrong about it and the answer is known."""
         status, local = self._status, self._local
         if not (status.synchronised and local.is_known):
@@ -207,7 +257,6 @@ class Supervisor:
         if not status.participates:
             if local.runs_nothing:
                 self.mismatch.send_idle()
-                self._takeover.ledger.want_unleased(False)  # it gets no work, and no end of maintenance
                 if status.is_leaving and not self._is_reporting and self._left_in_ring != status.ring_seq:
                     self._report_in_ring = status.ring_seq
                     self._send(NodeLeaving(status.ring_seq, self._idle_reason))
@@ -254,6 +303,7 @@ class Supervisor:
     def on_reload(self) -> None:
         """Allow the report in flight to be repeated: it carries the old digest, so all nodes will drop it."""
         self._report_in_ring = None
+        self.holdings.on_new_table()
 
     def on_table_adopted(self) -> None:
         """Start re-adopting the services that run here, which the table received in a merge may lack."""
@@ -269,8 +319,7 @@ class Supervisor:
         self._unfencing.on_services_resumed()
         self._local.on_guard_resumed(event.held)
         self._on_guard_ready()
-        self.reconcile()
-        self.update_lease()
+        self.recheck()
 
     def on_guard_clean(self, event: Clean) -> None:
         """Handle the guard's report that nothing runs: it has just started, or it has stopped everything."""
@@ -288,9 +337,7 @@ class Supervisor:
     def after_guard_event(self) -> None:
         """Continue stopping the local units, if they have to stop."""
         if self._local.host.mode is Mode.STOP or self._must_report_idle:
-            self.reconcile()
-        else:
-            self.repeat_hello_if_sure()
+            self.recheck()
 
     def _on_guard_ready(self) -> None:
         # Other services may delay the daemon's exit, so an earlier stop request must still prevent starts.
@@ -307,12 +354,12 @@ class Supervisor:
             self._context.machine.programs.leave_running()
             self._send(DaemonRestarting())
             return True
-        counted_on = status.is_ready or self._local.is_busy
+        # The other nodes need `NodeLeaving` even from an idle node, or they would wait for it and fence it.
+        is_awaited = self._takeover.ledger.has_provider
+        counted_on = status.is_ready or self._local.is_busy or (is_awaited and self._local.is_known)
         status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON if counted_on else LifecycleEvent.STOP_WHILE_IDLE)
-        self.reconcile()
-        # The other of two nodes needs `NodeLeaving` even from an idle node, or it would wait for proof.
-        has_services = bool(status.table.cluster.units) or not status.participates
-        return counted_on or (has_services and self._takeover.ledger.is_two_node)
+        self.recheck()
+        return counted_on or is_awaited
 
     def _may_leave_services_running(self) -> bool:
         """Return True if this node is in maintenance, or if its daemon will be back within the lease."""
@@ -325,7 +372,7 @@ class Supervisor:
             return False  # nothing would feed the watchdog
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
         is_safe_from_fencing = (
-            self.readoption.has_all_hellos or not takeover.ledger.fencing.config.is_configured
+            self.readoption.has_all_hellos or not takeover.ledger.fences.fencing.config.is_configured
         )
         return machine.is_restarting and takeover.services_survive_daemon and is_safe_from_fencing
 

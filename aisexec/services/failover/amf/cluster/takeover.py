@@ -1,88 +1,131 @@
-"""Releases the assignments of lost nodes when the ledger allows it (see aisexec.services.ledger).
+"""Tells the ledger what AMF knows, and releases the assignments of lost nodes when the ledger allows it.
 
 A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them. If some of
-its services take long to stop, `ReleaseUnit` frees the faster ones earlier.
+its services take long to stop, `Keep` and `ReleaseUnit` free the faster ones earlier.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Set
+from math import ceil, inf
 
-from aisexec.services.failover.amf.cluster.reverted import RevertedNodes
+from aisexec.config.types.cluster import Group
+from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
-from aisexec.services.failover.amf.messages import ReleaseNode, ReleaseUnit, Send
+from aisexec.services.failover.amf.messages import Keep, ReleaseNode, ReleaseUnit, Send
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.records import Phase
-from aisexec.services.fencing.fencer import FencePolicy
+from aisexec.services.ledger import facts
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Claim, Use
 from aisexec.totem.types import LOG_NOTICE
 
 
 class Takeover:
-    """AMF's questions to the ledger, and the nodes whose release AMF waits for."""
+    """AMF's side of the ledger. Calls `on_change` when its state has changed by itself."""
 
     def __init__(
         self, local: LocalUnits, status: NodeStatus, send: Send, ledger: Ledger, on_change: Callable[[], None]
     ) -> None:
-        host = local.host
-        self._local, self._context = local, host.context
+        self._local, self._context = local, local.host.context
         self._status = status
         self._send = send
+        self._on_change = on_change
         self.ledger = ledger
         self.lost: set[int] = set()
         """The nodes that may run services according to the table, and are absent or mismatched."""
         self.idle: set[int] = set()
         """The mismatched members that have reported in this ring that they run nothing."""
+        self.stop_times = StopTimes(local.host, status, self._on_stop_times_read)
+        self.wants_unleased = self.has_failed_stop = False
+        self._reset_time = 0.0
+        self._without_ledger: set[int] = set()
+        """The nodes that had no quorum provider when they were last present. Only the table knows of their
+        maintenance.
+        """
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        self._releasing_units: set[int] = set()
-        self.reverted = RevertedNodes(host.context, status, ledger, on_change)
-        self.stop_times = StopTimes(host, status, self._announce_stop_time)
-        self._stages = 0.0, 0.0
+        self._stages, self._digest = (0.0, 0.0), 0
         """The longest `StopTimes.stages` of all versions of amf.conf under which something may run here."""
         self._awaits_outdated = False
-        """True while this node's record has to allow for components of an earlier amf.conf."""
-        facts = self._is_in_maintenance, self._hosts_services, self._workload, self.stop_times.of_node
-        ledger.set_fence_policy(FencePolicy(*facts, lambda: status.awaited, lambda: local.runs_nothing))
+        """True while this node's stop times have to allow for components of an earlier amf.conf."""
+        self._workload: Counter[int] = Counter()
+        self._planned_for: object = None
+        self._early: list[tuple[float, Group]] = []
+        """The groups that may start before the absent nodes are released, and when. The latest is first."""
+        self._timer: Alarm | None = None
+
+    # What the ledger needs to know.
+
+    def update_ledger(self, *, may_run_unleased: bool) -> None:
+        """Give the ledger its one value."""
+        table = self._status.table
+        if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
+            self._read_own_stop_times()
+        hosts = frozenset(table.nodes.keys() | self.lost)
+        services = facts.Services(
+            {node.nodeid: node.name for node in table.cluster.nodes},
+            hosts,
+            frozenset(table.maintenance),
+            self._workload,
+            {nodeid: self.stop_times.of_node(nodeid) for nodeid in hosts},
+            facts.StopTimes(ceil(1000 * sum(self._stages)), self._digest, ceil(1000 * self._reset_time)),
+            self.wants_unleased,
+            may_run_unleased,
+            self.has_failed_stop,
+        )
+        self.ledger.set_services(services)
+
+    def count_workload(self) -> None:
+        """Count each node's active services, which decide a fence race."""
+        table = self._status.table
+        self._workload = Counter(
+            unit.nodeid
+            for unit in table.cluster.units
+            for one in table.unit_assignments[unit.number].values()
+            if one.may_be_active
+        )
+        self._on_change()
+
+    def set_reset_time(self, seconds: float) -> None:
+        """Announce by when the watchdog resets this node if its services outlast its lease. 0 means never."""
+        self._reset_time = seconds
+        self._on_change()
+
+    @property
+    def has_watchdog(self) -> bool:
+        """True if other nodes may count on this node's watchdog instead of a fence."""
+        return self._reset_time > 0
 
     @property
     def _runs_only_configured(self) -> bool:
         return self._local.runs_only(lambda unit: not unit.runs_outdated)
 
-    def _announce_stop_time(self) -> None:
-        """Announce this node's stop times, which have to hold for everything that runs here.
+    def _on_stop_times_read(self) -> None:
+        self._read_own_stop_times()
+        self._on_change()
 
-        While anything of an earlier amf.conf runs, the stored time is not lowered and no new digest is given.
+    def _read_own_stop_times(self) -> None:
+        """Work out this node's stop times, which have to hold for everything that runs here.
+
+        While anything of an earlier amf.conf runs, the time is not lowered and no new digest is given.
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
         self._awaits_outdated = not self._runs_only_configured
         if self._awaits_outdated:
-            old_seconds, old_digest = self.ledger.recorded_stop(here)
-            self._stages = max(stages[0], self._stages[0]), max(stages[1], self._stages[1])
-            self.ledger.set_stop_time(max(sum(self._stages), old_seconds), digest * (digest == old_digest))
-        else:
-            self._stages = stages
-            self.ledger.set_stop_time(sum(stages), digest)
+            stages = max(stages[0], self._stages[0]), max(stages[1], self._stages[1])
+            digest *= digest == self._digest
+        self._stages, self._digest = stages, digest
 
-    def on_local_change(self) -> None:
-        """Announce the times of the current amf.conf once the last outdated component has stopped."""
-        if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
-            self._announce_stop_time()
-
-    def claim(self) -> Claim:
-        """Return which services this partition may run."""
-        claim = self.reverted.limit(self.ledger.claim(Use.SERVICES))
-        return Claim.OWN if claim is Claim.EVERYTHING and self._is_peer_unreported else claim
+    # What the ledger has decided.
 
     @property
-    def _is_peer_unreported(self) -> bool:
-        """True if the other of two nodes has rejoined but has not yet reported what it kept running."""
-        table = self._status.table
-        peers_keep_services = self.ledger.is_two_node and not self.ledger.may_be_replaced(Use.SERVICES)
-        return peers_keep_services and table.phase is Phase.WORKING and bool(table.unreported)
+    def claim(self) -> Claim:
+        """Which services this partition may run."""
+        return self.ledger.decision.claim(Use.SERVICES)
 
     @property
     def may_be_replaced(self) -> bool:
@@ -90,12 +133,27 @@ class Takeover:
         if self._status.in_maintenance:
             return False
         # The peer of a mismatched node still sees it in the ring, and takes over without waiting.
-        return self.ledger.may_be_replaced(Use.SERVICES) or not self._status.participates
+        return self.ledger.decision.may_be_replaced(Use.SERVICES) or not self._status.participates
 
     @property
     def services_survive_daemon(self) -> bool:
         """True if this node's services may run without a daemon, as no node takes over within the lease."""
-        return self.ledger.has_provider or self.ledger.is_only_node or self._status.in_maintenance
+        is_kept = not self.ledger.decision.may_be_replaced(Use.SERVICES)
+        return self.ledger.has_provider or is_kept or self._status.in_maintenance
+
+    def is_released(self, nodeid: int) -> bool:
+        """Return True if a node that does not participate is known to run no services."""
+        if nodeid in self._context.members:
+            return nodeid in self.idle or nodeid not in self._context.aisexec_members
+        if self._needs_proof_by_table(nodeid):
+            return self.ledger.decision.has_left(nodeid, Use.SERVICES)
+        return self.ledger.decision.is_released(nodeid, Use.SERVICES)
+
+    def _needs_proof_by_table(self, nodeid: int) -> bool:
+        has_no_ledger = nodeid in self._without_ledger or not self.ledger.has_provider
+        return has_no_ledger and self._status.table.runs_without_lease(nodeid)
+
+    # Lost nodes.
 
     def on_new_ring(self, lost: Set[int]) -> None:
         """Start waiting for the `lost` nodes, which no longer take part in AMF but may still run services."""
@@ -104,104 +162,84 @@ class Takeover:
             table.leftovers.clear()
         if not self.ledger.has_provider:  # lost nodes are released at once
             table.leftovers &= table.present
+        self._without_ledger = (self._without_ledger | table.present) - self.ledger.members
         self.lost = {*lost, *(table.leftovers - table.present)}
-        self.idle, self._releasing = set(), set()
-        self._releasing_units.clear()
+        self.idle, self._releasing, self._planned_for = set(), set(), None
         self._logged &= self.lost
         self.stop_times.on_new_ring()
-        self.reverted.on_new_ring(self.lost)
-        self.update_ledger()
+        self.count_workload()
 
-    def update_ledger(self) -> None:
-        """Tell the ledger which nodes AMF waits for, so that it fences them."""
-        table = self._status.table
-        self.ledger.add_names({node.nodeid: node.name for node in table.cluster.nodes})
-        if self.ledger.has_provider:
-            self.lost |= {nodeid for nodeid in table.absent_without_lease if not self.is_released(nodeid)}
-        if table.cluster.units:
-            self.ledger.await_nodes(Use.SERVICES, self.lost)
-        self.ledger.update_fencing()
-
-    def is_released(self, nodeid: int) -> bool:
-        """Return True if a node that does not participate is known to run no services."""
-        if self.reverted.may_run_services(nodeid):
-            return False
-        if nodeid in self._context.members:
-            return nodeid in self.idle or nodeid not in self._context.aisexec_members
-        # The table also knows of maintenance on nodes without a quorum provider, which have no ledger.
-        if self._status.table.runs_without_lease(nodeid) and not self.ledger.has_ledger(nodeid):
-            return self.ledger.has_left(nodeid, Use.SERVICES)
-        return self.ledger.is_released(nodeid, Use.SERVICES)
+    def on_reload(self) -> None:
+        """Allow the releases in flight to be repeated, because all nodes drop them for their old digest."""
+        self._releasing, self._planned_for = set(), None
+        self.stop_times.on_reload()
 
     def release(self) -> None:
         """Send `ReleaseNode` for each lost node that is known to run nothing."""
         status, table = self._status, self._status.table
+        if not (status.synchronised and table.may_assign):
+            return
+        if self.ledger.has_provider:
+            self.lost |= {nodeid for nodeid in table.absent_without_lease if not self.is_released(nodeid)}
+        self._log_lost_nodes()
         # A coordinator without a quorum provider does not hear of the proofs that the ledger has.
         deciders = table.present & self.ledger.members if self.ledger.has_provider else table.present
-        if status.synchronised and table.may_assign and status.nodeid == min(deciders, default=None):
-            for nodeid in sorted(filter(self.is_released, self.lost - self._releasing)):
-                self._releasing.add(nodeid)
-                self._send(ReleaseNode(status.ring_seq, nodeid))
-            if table.present <= self.ledger.members:
-                self._release_units()
-
-    def confirm_stopped(self, nodeid: int) -> None:
-        """Accept an operator's word that a member which has returned as corosync runs no services."""
-        self._send(ReleaseNode(self._status.ring_seq, nodeid))
-
-    def _release_units(self) -> None:
-        table = self._status.table
-        nodes = {one for one in self.lost - self._releasing if not table.runs_without_lease(one)}
-        # The times in this node's amf.conf say nothing about a node that has run other definitions.
-        nodes = {one for one in nodes if self.ledger.recorded_stop(one)[1] == self.stop_times.digest(one)}
-        for unit in table.cluster.units if nodes else ():
-            is_awaited = unit.nodeid in nodes and unit.number not in self._releasing_units
-            if not (is_awaited and table.unit_assignments[unit.number]):
-                continue
-            seconds = self.stop_times.of_unit(unit)
-            if seconds is not None and self.ledger.has_stopped(unit.nodeid, seconds):
-                self._releasing_units.add(unit.number)
-                self._send(ReleaseUnit(self._status.ring_seq, unit.number))
-
-    def on_reload(self) -> None:
-        """Allow the releases in flight to be repeated, because all nodes drop them for their old digest."""
-        self._releasing.clear()
-        self._releasing_units.clear()
-        self.stop_times.on_reload()
-
-    def on_released(self, nodeid: int) -> None:
-        """Stop waiting for a node whose `ReleaseNode` has been delivered."""
-        self.lost.discard(nodeid)
-        self.reverted.on_released(nodeid)
-        self.update_ledger()
-
-    def log_lost_nodes(self) -> None:
-        """Log, once for each loss, what the failover waits for."""
-        if self.ledger.term is None:
+        if status.nodeid != min(deciders, default=None):
             return
-        table = self._status.table
+        for nodeid in sorted(filter(self.is_released, self.lost - self._releasing)):
+            self._releasing.add(nodeid)
+            self._send(ReleaseNode(status.ring_seq, nodeid))
+        if status.all_report and self.claim is Claim.OWN:
+            self._release_early()
+
+    def _release_early(self) -> None:
+        """Rule START: let each service start once it has stopped on all awaited nodes."""
+        context, status, table = self._context, self._status, self._status.table
+        if self._planned_for != self.ledger.decision:
+            self._planned_for, self._early = self.ledger.decision, self._plan_early_releases()
+        groups = []
+        while self._early and self._early[-1][0] <= context.now:
+            groups.append(self._early.pop()[1])
+        instances = {number for group in groups for number in group.instances} - (table.retained or set())
+        if instances:
+            self._send(Keep(status.ring_seq, tuple(sorted(instances))))
+        for unit in (table.cluster.units[number] for group in groups for number in group.units):
+            is_absent = unit.nodeid in self.lost - self._releasing and unit.nodeid not in context.members
+            is_leased = not table.runs_without_lease(unit.nodeid)
+            if is_absent and is_leased and table.unit_assignments[unit.number]:
+                self._send(ReleaseUnit(status.ring_seq, unit.number))
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._early:
+            self._timer = context.call_later(self._early[-1][0] - context.now + 1e-6, self._on_change)
+
+    def _plan_early_releases(self) -> list[tuple[float, Group]]:
+        decision, table = self.ledger.decision, self._status.table
+        digests = {nodeid: self.stop_times.digest(nodeid) for nodeid in decision.awaited(Use.SERVICES)}
+
+        def stopped_at(group: Group, nodeid: int) -> float:
+            unit = table.ties.units.get((group.number, nodeid))
+            seconds = 0.0 if unit is None else self.stop_times.of_unit(unit)
+            return decision.stopped_at(nodeid, inf if seconds is None else seconds, digests[nodeid])
+
+        groups = table.cluster.groups
+        clear_at = max(decision.absences[nodeid].ends_at(Use.SERVICES) for nodeid in digests)
+        times = ((max(stopped_at(group, nodeid) for nodeid in digests), group) for group in groups)
+        return sorted((one for one in times if one[0] < clear_at), key=lambda one: -one[0])
+
+    def _log_lost_nodes(self) -> None:
+        """Log, once for each loss, what the failover waits for."""
+        table, ledger = self._status.table, self.ledger
+        if ledger.decision.term is None:
+            return
         for nodeid in sorted(self.lost - self._logged):
             if nodeid in table.mismatched:
                 outlook = "fail over when it has stopped them (its amf.conf differs)"
-            elif self.reverted.may_run_services(nodeid):
-                outlook = f"are waiting for {self.reverted.describe_wait(nodeid)}"
             elif table.is_in_maintenance(nodeid):
                 outlook = "do not fail over, because it is in maintenance"
             else:
-                outlook = f"are waiting for {self.ledger.describe_wait(nodeid, Use.SERVICES)}"
+                outlook = f"are waiting for {ledger.explain.describe_wait(nodeid, Use.SERVICES)}"
             if not self.is_released(nodeid):
-                self._context.log(
-                    LOG_NOTICE, f"{self.ledger.name_of(nodeid)} was lost: its services {outlook}"
-                )
+                name = ledger.fences.name_of(nodeid)
+                self._context.log(LOG_NOTICE, f"{name} was lost: its services {outlook}")
         self._logged = set(self.lost)
-
-    def _is_in_maintenance(self, nodeid: int) -> bool:
-        return self._status.table.is_in_maintenance(nodeid)
-
-    def _hosts_services(self, nodeid: int) -> bool:
-        return nodeid in self._status.table.nodes or nodeid in self.lost
-
-    def _workload(self, nodeid: int) -> int:
-        table = self._status.table
-        units = (table.unit_assignments[unit.number] for unit in table.cluster.units if unit.nodeid == nodeid)
-        return sum(one.may_be_active for assignments in units for one in assignments.values())

@@ -12,12 +12,12 @@ from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.view import Absence, View
-from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
-from aisexec.services.ledger.policy import POLICY_WARNING_KEY
+from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
+from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
 
@@ -31,14 +31,14 @@ class Observer:
         self,
         context: Context,
         status: NodeStatus,
-        ledger: Ledger,
+        takeover: Takeover,
         quorum: Quorum,
         durable: Durable | None,
         runs_here: Callable[[int], bool],
     ) -> None:
         self._context = context
         self._status = status
-        self._ledger = ledger
+        self._takeover, self._ledger = takeover, takeover.ledger
         self._quorum = quorum
         self._durable = durable
         self._runs_here = runs_here
@@ -68,14 +68,14 @@ class Observer:
         members = {context.nodeid, *context.members}
         nodes = {*context.options.addresses, *status.table.nodes, *members}
         if context.options.learns_nodes:  # after a restart, only the ledger knows of the absent nodes
-            nodes |= {*context.options.learned, *filter(ledger.is_awaited, ledger.memory.deadlines)} - {0}
-        names = {nodeid: ledger.name_of(nodeid) for nodeid in nodes}
+            nodes |= {*context.options.learned, *ledger.decision.awaited(Use.ALL)} - {0}
+        names = {nodeid: ledger.fences.name_of(nodeid) for nodeid in nodes}
         names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
         is_synchronised = status.synchronised and not self.is_ring_lost
         # While the ledger decides, it has no term although the ring may well have quorum.
-        has_term = context.quorate and (ledger.is_deciding or ledger.term is not None)
-        is_unfenced_pair = ledger.is_two_node and not ledger.is_fence_required_here
-        may_run_twice = not ledger.has_provider or (is_unfenced_pair and ledger.may_be_replaced(Use.SERVICES))
+        has_term = context.quorate and (ledger.decision.is_deciding or ledger.decision.term is not None)
+        is_unfenced_pair = ledger.fences.is_two_node and not ledger.decision.requires_fence
+        takes_over_by_time = is_unfenced_pair and ledger.decision.may_be_replaced(Use.SERVICES)
         return View(
             status.table,
             context.nodeid,
@@ -84,7 +84,7 @@ class Observer:
             quorate=has_term or not ledger.has_provider,
             is_synchronised=is_synchronised,
             participates=status.participates,
-            may_run_twice=may_run_twice,
+            may_run_twice=takes_over_by_time or not ledger.has_provider,
             survives=cache(lambda nodeid: self.may_act_without({nodeid})),
             runs_here=self._runs_here,
         )
@@ -92,7 +92,8 @@ class Observer:
     def may_act_without(self, lost: Iterable[int]) -> bool:
         """Return True if the other members would have a term, by the rules of votequorum and the ledger."""
         survivors = frozenset(self._context.members).difference(lost)
-        return bool(survivors) and self._ledger.would_have_term(survivors, self._quorum.forecast(survivors))
+        explain = self._ledger.explain
+        return bool(survivors) and explain.would_have_term(survivors, self._quorum.forecast(survivors))
 
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
@@ -100,24 +101,23 @@ class Observer:
         # Only the table knows of maintenance on a node without a quorum provider.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
             return Release.OPERATOR
-        return ledger.release_of(nodeid)
+        return ledger.explain.release_of(nodeid)
 
     def lost_since(self, nodeid: int) -> float | None:
         """Return the Unix time when an absent node was last in a ring with this one, if it ever was."""
-        context, lost_at = self._context, self._ledger.lost_at(nodeid)
+        context, lost_at = self._context, self._ledger.fences.lost_at.get(nodeid)
         return None if lost_at is None else round(context.wall_time / 1e9 - (context.now - lost_at), 3)
 
     def _absence(self, nodeid: int) -> Absence:
         ledger, since = self._ledger, self.lost_since(nodeid)
-        if ledger.term is None:
+        if ledger.decision.term is None:
             return Absence(since, awaited="the new membership" if ledger.has_provider else "")
-        is_off = ledger.has_left(nodeid, Use.SERVICES)
-        is_unleased = self._status.table.runs_without_lease(nodeid) and not ledger.has_ledger(nodeid)
-        if is_off or (ledger.is_released(nodeid, Use.SERVICES) and not is_unleased):
+        is_off = ledger.decision.has_left(nodeid, Use.SERVICES)
+        if is_off or self._takeover.is_released(nodeid):
             return Absence(since, is_off)
         release = self.release_of(nodeid)
         # The ledger's phrase may end with advice, which the model gives as the next step instead.
-        awaited = ledger.describe_wait(nodeid, Use.SERVICES).partition("; if ")[0]
+        awaited = ledger.explain.describe_wait(nodeid, Use.SERVICES).partition("; if ")[0]
         return Absence(since, False, "an operator" if release is Release.OPERATOR else awaited, release)
 
     def _durable_health(self, view: View) -> DurableHealth:
@@ -139,7 +139,8 @@ class Observer:
         if not (view.quorate and view.is_synchronised and table.cluster.units):
             return
         hosts = (one for one in table.nodes if one in table.present and not table.runs_without_lease(one))
-        manual = [one for one in hosts if view.survives(one) and ledger.release_of(one) is Release.OPERATOR]
+        survivable = filter(view.survives, hosts)
+        manual = [one for one in survivable if ledger.explain.release_of(one) is Release.OPERATOR]
         if manual and len(table.present) > 1:
             yield (
                 f"If {' or '.join(view.names[one] for one in manual)} crashes, its services fail over only"

@@ -138,7 +138,7 @@ class LocalUnits:
     def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
         """Return True if nothing runs, or may run, on this node outside the units that `is_named` accepts.
 
-        This gates every message that clears the node of anything (rule CLEAR in docs/internals/ledger.md).
+        This gates every message that clears the node of anything.
         No message can name what amf.conf lacks. A stray, or a probe for one, counts for its unit.
         """
         if not self.is_known or self.is_stopping_removed:

@@ -332,6 +332,8 @@ class LocalUnit:
         """
         table, number = self.env.host.table, self.config.number
         for instance, one in self.assignments.items():
+            if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
+                return True  # an outdated table may have won a merge, and an absent node may run it
             if one.done and one.may_be_active and table.conflicts(instance, number):
                 return True  # it was assigned from an outdated table
             if one.done or not one.may_be_active:

@@ -120,9 +120,7 @@ def _may_run_elsewhere(table: Table, group: Group, instance: int, unit: int) -> 
     """Return True if activating the unit could make the instance run twice."""
     if table.retained is not None and instance not in table.retained:
         return True
-    if (
-        table.is_splitting
-    ):  # rule WITHHOLD: the other side may deliver other messages, and choose another unit
+    if table.is_splitting:  # the other side may deliver other messages, and choose another unit
         return True
     return has_single_active(group) and (instance in table.orphans or bool(table.conflicts(instance, unit)))
 

@@ -50,7 +50,7 @@ class Table:
     retained: frozenset[int] | None = None
     """The only instances that this partition may run, or None if it may run all of them.
 
-    It is set in a two-node cluster while the absent peer may be running the other instances.
+    It is set while an absent node may be running the other instances.
     """
     is_splitting: bool = False
     """True during a transitional configuration that has lost members."""
@@ -161,6 +161,10 @@ class Table:
     def admin_state(self, entity: Entity, number: int) -> Admin:
         """Return the administrative state of an entity."""
         return self.admin.get((entity, number), Admin.UNLOCKED)
+
+    def permits(self, instance: int) -> bool:
+        """Return True if this partition may make an instance active."""
+        return self.may_assign and (self.retained is None or instance in self.retained)
 
     def hosts(self, unit: Unit) -> set[int]:
         """Return the nodes that carry out a unit's assignments."""

@@ -83,10 +83,13 @@ def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
         enter_phase(table, Phase.STARTING)
 
 
-def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
+def adopt_running(
+    table: Table, nodeid: int, units: Iterable[RunningUnit], time: int, *, retains: bool = False
+) -> None:
     """Record that a node runs these units and no others.
 
-    A unit is told to stop if another unit may already be active for its instance.
+    A unit is told to stop if another unit may already be active for its instance. With `retains`, the
+    message also stands for the node's `Keep`, which release 1.4.0 does not send.
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
@@ -98,6 +101,9 @@ def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time:
         group = table.cluster.groups[unit.group]
         if unit.nodeid == nodeid and is_adoptable(group):
             _adopt_unit(table, group.instances[0], running, nodeid, time, at_startup=at_startup)
+            is_active = table.plan[group.instances[0]].get(unit.number) is ACTIVE
+            if retains and table.retained is not None and is_active and not running.standby:
+                table.retained |= {group.instances[0]}
 
 
 def _adopt_unit(
@@ -114,9 +120,6 @@ def _adopt_unit(
     if not standby and (instance in table.orphans or conflicts):
         _stop_conflicting(table, instance, unit)
         return
-    # Running a standby does not entitle this partition to the instance: the absent peer is presumably active.
-    if table.retained is not None and not standby:
-        table.retained |= {instance}
     table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
     issue(table, instance, unit, role)
     if complete:
@@ -148,7 +151,7 @@ def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
 
 
 def retain_active(table: Table) -> None:
-    """Restrict this partition to the instances that may already be active on its own nodes."""
+    """Take the members' rows for their reports, because one of them runs release 1.4.0 or has no ledger."""
     if table.retained is None:
         table.retained = frozenset(
             instance
@@ -156,6 +159,16 @@ def retain_active(table: Table) -> None:
             for unit, assignment in units.items()
             if assignment.may_be_active and table.hosts(table.cluster.units[unit]) <= table.present
         )
+
+
+def retain(table: Table, instances: Iterable[int]) -> None:
+    """Allow a restricted partition to run these instances, too."""
+    groups = {table.cluster.instances[number].group for number in instances}
+    if table.retained is not None:
+        table.retained = table.retained.union(instances)
+        for group in sorted(groups):
+            table.mark_group(group)
+            table.dirty_units.update(table.cluster.groups[group].units)
 
 
 def lift_retention(table: Table) -> None:

@@ -8,7 +8,7 @@ from aisexec.services.base.serials import Key
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.data.lck import codec, messages
 from aisexec.services.data.lck.table import Lock, Owner
-from aisexec.services.ledger.messages import Claim
+from aisexec.services.ledger.decision import Claim
 
 TIME = 0x0102030405060708
 CASES = [

@@ -1,9 +1,9 @@
-"""The votes of a configuration, and the one question that every safety rule asks of them."""
+"""This node's voters, by which durable state and replicas decide that they are current."""
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterable, Set
+from collections.abc import Set
 from typing import NamedTuple
 
 from aisexec.config.types.quorum import QuorumOptions
@@ -29,21 +29,12 @@ class VoterSet(NamedTuple):
     two_node: bool = False
     """True if each node has quorum by itself."""
     tie_breaker: int = 0
-    """A digest of the settings of `auto_tie_breaker`, or zero without it (rule DECIDER)."""
+    """A digest of the settings of `auto_tie_breaker`, or zero without it. Release 1.4.0 compares it."""
 
     @property
     def nodes(self) -> frozenset[int]:
         """The ids of all nodes in the nodelist."""
         return frozenset(nodeid for nodeid, _ in self.votes)
-
-    @property
-    def digest(self) -> int:
-        """A number that changes with the voters. It is neither zero nor DISPUTED."""
-        return 1 + zlib.crc32(repr(tuple(self)).encode()) // 2
-
-    def weights_of(self, nodes: Set[int]) -> int:
-        """Return a digest of these nodes' votes, which is zero if each has one."""
-        return zlib.crc32(b"".join(b"%d:%d " % one for one in self.votes if one[0] in nodes and one[1] != 1))
 
     def of(self, nodes: Set[int]) -> int:
         """Return the votes of these nodes. A node that is not in the nodelist has one."""
@@ -61,36 +52,6 @@ class VoterSet(NamedTuple):
         listed = self.nodes
         unlisted = min(len(nodes - listed), self.total - self.of(listed) - self.device)  # expected ones only
         return self.total - self.of(nodes & listed) - unlisted - self.device * with_device < self.needed
-
-    def may_be_changed_by(self, nodes: Set[int]) -> bool:
-        """Return True if no other nodes can have quorum among these voters, or replace them."""
-        return self.covers(nodes & self.nodes) and 2 * self.of(nodes & self.nodes) > self.of(self.nodes)
-
-    @property
-    def with_majority(self) -> VoterSet:
-        """These voters, if quorum needs at least a majority. That makes the sets that cover the smallest."""
-        return self._replace(needed=max(self.needed, self.total // 2 + 1))
-
-    def others_cover(self, nodes: Set[int]) -> bool:
-        """Return True if the nodes outside this set cover without the quorum device."""
-        return self.of(nodes) + self.device < self.needed
-
-
-def most_cautious(voter_sets: Iterable[VoterSet]) -> VoterSet:
-    """Return voters with all nodes, the highest votes and the lowest quorum of these.
-
-    With nodes outside the nodelist, a set may cover in the result and not in each of these. So rules MIXED
-    and WITNESS do not rely on it when the members' voters differ.
-    """
-    all_sets = list(voter_sets)
-    votes = dict(sorted(pair for one in all_sets for pair in one.votes))  # the highest number comes last
-    return VoterSet(
-        tuple(votes.items()),
-        max(one.expected for one in all_sets),
-        min(one.needed for one in all_sets),
-        max(one.device for one in all_sets),
-        any(one.two_node for one in all_sets),
-    )
 
 
 def is_two_node_set(context: Context) -> bool:

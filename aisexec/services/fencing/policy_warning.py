@@ -2,28 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import Final
 
 from aisexec.icmap import text
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.ledger.messages import Policy
 from aisexec.totem.types import LOG_WARNING
 
 POLICY_WARNING_KEY: Final = "runtime.aisexec.fence_policy_warning"
 """The cmap key that holds the warning while it applies."""
 
 WARNING_DELAY: Final = 1.0
-"""The seconds for which a difference must last. After a reload, the members announce their records in turn.
-"""
-
-_KEYS: Final = {
-    Policy.FENCE: "amf.fence",
-    Policy.FENCE_REQUIRED: "amf.fence_required",
-    Policy.SERVICE_TAKEOVER: "amf.two_node_takeover",
-    Policy.LOCK_TAKEOVER: "lck.two_node_takeover",
-}
+"""The seconds for which a difference must last. After a reload, the members announce theirs in turn."""
 
 
 class PolicyWarning:
@@ -34,10 +25,10 @@ class PolicyWarning:
         self._warning = ""
         self._delay: Alarm | None = None
 
-    def update(self, own: Policy, members: Mapping[str, Policy]) -> None:
-        """Compare this node's policy with those of the members, which are given by name."""
+    def update(self, own: Set[str], members: Mapping[str, Set[str]]) -> None:
+        """Compare the keys that are switched on here and on the members, which are given by name."""
         differing = {name: policy ^ own for name, policy in members.items() if policy != own}
-        keys = [key for flag, key in _KEYS.items() if any(flag in one for one in differing.values())]
+        keys = sorted(set[str]().union(*differing.values()))
         warning = "" if not keys else (
             f"The fence policy on {', '.join(differing)} differs from this node's ({', '.join(keys)}), so the"
             " strictest applies. Give all nodes the same corosync.conf, and run `corosync-cfgtool -R`."

@@ -1,0 +1,64 @@
+"""This node's report of the services that it holds (rule REPORT in docs/internals/ledger.md).
+
+While an absent node may still run services, a partition may start only those that its members report. No
+table is evidence for that, because the table that has won a merge may be outdated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.messages import Keep, Send
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.state import is_adoptable
+
+
+class Holdings:
+    """The instances that are active on this node, or that a term has assigned to it."""
+
+    def __init__(self, status: NodeStatus, send: Send, local: LocalUnits) -> None:
+        self._status = status
+        self._send = send
+        self._local = local
+        self._assigned: set[str] = set()
+        """The names of the instances that a term has assigned to this node.
+
+        Invariant: no other partition has seen their release, and this node's lease has not expired since.
+        """
+        self._reported: set[int] = set()
+
+    def record(self) -> None:
+        """Note what is assigned to this node, because the `Go` that has allowed it is about to end."""
+        table, here, assigned = self._status.table, self._status.nodeid, set()
+        for number in self._local.runners:
+            if here not in table.hosts(table.cluster.units[number]):
+                continue
+            for instance, one in table.unit_assignments[number].items():
+                name = table.cluster.instances[instance].name
+                if one.may_be_active and (name in self._assigned or table.permits(instance)):
+                    assigned.add(name)
+        self._assigned = assigned
+
+    def forget(self) -> None:
+        """Give up all assignments, because other nodes may have taken them over."""
+        self._assigned = set()
+
+    def on_new_table(self) -> None:
+        """Allow the report to be repeated, in a new ring or after a reload."""
+        self._reported = set()
+
+    def report(self) -> None:
+        """Send `Keep` for the held instances that this ring has not heard of."""
+        status, table = self._status, self._status.table
+        assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
+        if missing := {*assigned, *self._active()} - self._reported - (table.retained or set()):
+            self._reported |= missing
+            self._send(Keep(status.ring_seq, tuple(sorted(missing))))
+
+    def _active(self) -> Iterator[int]:
+        """Yield the instances that the guard runs under its lease, also for an earlier daemon."""
+        for unit in self._local.neighbours.units.values():
+            claim = unit.claim if unit.running and is_adoptable(unit.group) else None
+            if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):
+                yield unit.group.instances[0]

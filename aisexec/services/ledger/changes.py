@@ -1,0 +1,118 @@
+"""Rule CHANGE: which charter a term adds, and when it drops the others.
+
+The functions follow `may_change` and `change` in tests/model/ledger.pml.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Set
+from dataclasses import replace
+from functools import reduce
+from math import inf
+from operator import and_
+from typing import Final
+
+from aisexec.services.ledger.charter import Charter, Charters, Use, Voters
+from aisexec.services.ledger.decision import Decision
+from aisexec.services.ledger.facts import Facts
+
+CHARTERS_MAX: Final = 32
+"""A term that has this many charters adds no other until it can commit one."""
+
+
+def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
+    """Return the charter that the members call for, or None if their voters and the term's both differ."""
+    members, has_vote = facts.ring.members, facts.voted_since < inf
+    voters = next((one for one in _voters(facts) if one.is_majority(members, with_device=has_vote)), None)
+    if voters is None:
+        return None
+    wishes, charters = facts.ring.peers.values(), facts.memory.charters
+    takeover = reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE
+    charter = Charter(
+        voters,
+        max(wish.lease_ms for wish in wishes),
+        max(wish.device_ms for wish in wishes),
+        any(wish.requires_fence for wish in wishes),
+        takeover,
+    )
+    # An absent node keeps its maintenance, so that a restart of its daemon changes no charter.
+    absent = {nodeid for one in charters.each for nodeid in one.unleased} & {*decision.awaited(Use.SERVICES)}
+    unleased = absent.union(*(wish.unleased for wish in wishes)) & voters.nodes
+    needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
+    return replace(charter, unleased=tuple(needs_entry))
+
+
+def _voters(facts: Facts) -> Iterator[Voters]:
+    """Yield the voters that all members' files have, and then the term's, each only if it is unique."""
+    ring, charters = facts.ring, facts.memory.charters
+    wished = {wish.voters for wish in ring.peers.values()}
+    if expected := max(one.expected_nodes for one in ring.statuses.values()):
+        # Without a nodelist, an absent node is dropped once other nodes have taken its place.
+        nodes = ring.members if len(ring.members) >= expected else ring.members | charters.nodes
+        wished = {Voters(tuple((nodeid, 1) for nodeid in sorted(nodes)), is_proof_only=True)}
+    for candidates in (wished, {one.voters for one in charters.each}):
+        yield from candidates if len(candidates) == 1 else ()
+
+
+def next_change(facts: Facts, decision: Decision) -> Charters | None:
+    """Return the set that the term's members should adopt next, or None."""
+    charters, wanted = facts.memory.charters, wanted_charter(facts, decision)
+    if wanted is None:
+        return None
+    if wanted not in charters.each:
+        return charters.with_charters([wanted]) if len(charters.each) < CHARTERS_MAX else None
+    # A member of release 1.4.0 stores no charter, so the doubt lasts until it has been upgraded.
+    committed = Charters((wanted,), is_doubted=facts.ring.statuses.keys() != facts.ring.peers.keys())
+    if committed == charters or not may_commit(facts, decision, wanted):
+        return None
+    return committed if is_stored(facts) and is_obeyed(facts, wanted) else None
+
+
+def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
+    """Return True if nothing but the members' disks and guards holds up a commit."""
+    # A node that is proven off and is being removed counts as having stored (assumption 1).
+    proven = {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
+    disks = facts.ring.statuses.keys() | (proven - wanted.voters.nodes)
+    return is_clear(decision) and covers(facts.memory.charters.with_charters([wanted]), disks)
+
+
+def is_clear(decision: Decision) -> bool:
+    """Return True if no absent node holds anything by a charter that is about to be dropped."""
+    return decision.clear == Use.ALL
+
+
+def covers(charters: Charters, disks: Set[int]) -> bool:
+    """Return True if every later term will have one of these disks, and so will learn of the new charter."""
+    return charters.covers(disks)
+
+
+def is_stored(facts: Facts) -> bool:
+    """Return True if no member can restart without the charter that is about to be the only one."""
+    ring = facts.ring
+    return all(ring.statuses[nodeid].stored == ring.changes for nodeid in ring.peers)
+
+
+def is_obeyed(facts: Facts, wanted: Charter) -> bool:
+    """Return True if no member holds anything that would outlast a wait by this charter."""
+    position = facts.memory.charters.each.index(wanted)
+    return all(position in facts.ring.statuses[nodeid].obeys for nodeid in facts.ring.peers)
+
+
+def obeyed_at(facts: Facts, charter: Charter) -> float:
+    """Return from when this node holds nothing that one of its charters forbids. That may be never.
+
+    The node has followed the strictest of its set since `restricted_at`. Before, it may have followed any.
+    """
+    here, charters = facts.nodeid, facts.memory.charters
+    lost = Use(sum(use for use in Use.ALL if _loses(charters, charter, here, use)))
+    if Use.SERVICES in lost and facts.services.may_run_unleased:
+        return inf
+    # Lock clients learn of a lease only when they next ask, and a paused guard counts on its fence.
+    counts_on_fence = any(one.requires_fence > charter.requires_fence for one in charters.each)
+    if Use.LOCKS in lost or counts_on_fence or charter.lease_ms / 1000 < charters.awaited_lease:
+        return facts.restricted_at + charters.awaited_lease
+    return -inf
+
+
+def _loses(charters: Charters, charter: Charter, nodeid: int, use: Use) -> bool:
+    return use in charters.ever_unleased_for(nodeid) and use not in charter.proof_for(nodeid)

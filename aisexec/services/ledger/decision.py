@@ -1,0 +1,177 @@
+"""Rules LEASE, RELEASE and START: what this node may do now."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import IntEnum
+from functools import reduce
+from math import inf
+from operator import and_
+from typing import NamedTuple
+
+from aisexec.services.ledger.charter import Charters, Use
+from aisexec.services.ledger.facts import UNLISTED, Facts, TermId, Wait
+
+
+class Claim(IntEnum):
+    """What a partition may grant or start. The values are sent in the messages of locks and AMF."""
+
+    NOTHING = 0
+    """It may use what it holds only until its lease expires."""
+    EVERYTHING = 1
+    """It may hand out anything that no member holds."""
+    OWN = 3
+    """It may keep what its members hold, and pass that on among them."""
+
+
+class Absence(NamedTuple):
+    """An absent node's wait, with the uses that are released by now."""
+
+    wait: Wait
+    needs_proof: Use
+    """The uses that no time releases, because of a charter or of a required fence."""
+    services_end: float
+    """When its slowest service has stopped, unless that needs proof."""
+
+    def ends_at(self, use: Use) -> float:
+        """Return when time releases the node for one use. That may be never."""
+        if use in self.needs_proof:
+            return inf
+        return self.services_end if use is Use.SERVICES else self.wait.until
+
+
+class Decision(NamedTuple):
+    """The ledger's answers to the services of one node. They hold until a fact changes or `expires_at`."""
+
+    is_deciding: bool = True
+    """True until the members know whether the ring has a term. That takes one message."""
+    accepts_commands: bool = False
+    """True if a command that is delivered now counts. It depends only on delivered messages."""
+    term: TermId | None = None
+    """The current term, or None if this node may not act."""
+    clear: Use = Use.NONE
+    settled: Use = Use.NONE
+    is_sole: bool = False
+    """True if no other partition can have a term now, or can have had one that this term has missed."""
+    lineage: int = 0
+    lease: float = 0.0
+    """The seconds for which this node may use what it holds, after its last token rotation in a term."""
+    may_hold: bool = False
+    """False while the cluster has not yet agreed to add this node."""
+    kept: Use = Use.NONE
+    """What this node keeps when it is cut off, as the only node or with `two_node`."""
+    unleased: Use = Use.NONE
+    """The same, and its services if every partition knows that it is in maintenance."""
+    inherited: Use = Use.NONE
+    """What an earlier daemon may have left without a lease. No commit ends that without this node."""
+    requires_fence: bool = False
+    """True if this partition fences a lost node before it takes over."""
+    is_fenced_first: bool = False
+    """True if every other partition does so with this node."""
+    absences: Mapping[int, Absence] = {}
+    expires_at: float = inf
+
+    def claim(self, use: Use) -> Claim:
+        """Rule START: return what this partition may grant or start."""
+        if use in self.clear:
+            return Claim.EVERYTHING
+        return Claim.OWN if use in self.settled else Claim.NOTHING
+
+    def may_be_replaced(self, use: Use) -> bool:
+        """Return True if other nodes take over from this one after its lease, maintenance aside."""
+        return use not in self.kept
+
+    def awaited(self, use: Use) -> list[int]:
+        """Return the absent nodes that may hold something of these kinds."""
+        return [nodeid for nodeid, one in self.absences.items() if use not in one.wait.released]
+
+    def is_released(self, nodeid: int, use: Use) -> bool:
+        """Return True if a node outside the ring certainly holds nothing of this kind."""
+        return use in self.clear or (self.term is not None and nodeid not in self.awaited(use))
+
+    def has_left(self, nodeid: int, use: Use) -> bool:
+        """Return True if an absent node is released by proof, and not just by time."""
+        return nodeid in self.absences and use in self.absences[nodeid].wait.proven
+
+    def stopped_at(self, nodeid: int, seconds: float, digest: int) -> float:
+        """Return when an awaited node has stopped a service whose stop takes `seconds`.
+
+        `digest` identifies the stop times of which that is one. It must be the node's own.
+        """
+        absence = self.absences[nodeid]
+        times = absence.wait.times
+        if Use.SERVICES in absence.needs_proof or digest != times.digest or times.reset_ms:
+            return absence.ends_at(Use.SERVICES)
+        return min(absence.services_end, absence.wait.until + seconds)
+
+
+def decide(facts: Facts, now: float) -> Decision:
+    """Return what this node may do."""
+    ring, memory, charters, here = facts.ring, facts.memory, facts.memory.charters, facts.nodeid
+    decision = Decision(
+        is_deciding=not ring.is_decided,
+        accepts_commands=ring.has_term,
+        lineage=facts.lineage,
+        lease=charters.own_lease,
+        may_hold=charters.lists(here),
+        kept=charters.kept_by(here),
+        unleased=charters.unleased_for(here),
+        inherited=charters.ever_unleased_for(here),
+        requires_fence=requires_fence(facts),
+        is_fenced_first=all(one.requires_fence for one in charters.each),
+    )
+    if not (ring.has_term and facts.is_quorate):
+        return decision
+    absences = {one.nodeid: _released(judge(facts, one), now) for one in memory.waits}
+    clear = reduce(and_, (one.wait.released for one in absences.values()), Use.ALL)
+    settled = memory.settled | clear
+    ends = (one.ends_at(use) for one in absences.values() for use in Use.ALL & ~one.wait.released)
+    decision = decision._replace(
+        term=memory.term,
+        clear=clear,
+        settled=settled,
+        is_sole=is_sole(charters, clear, settled),
+        absences=absences,
+        expires_at=min(ends, default=inf),
+    )
+    assert ring.members.isdisjoint(absences), "a member reports what it holds, and no time releases it"
+    assert all(one.wait.proven in one.wait.released for one in absences.values())
+    assert decision.kept in decision.unleased in charters.proof_for(here), "others would outwait no lease"
+    assert decision.lease <= charters.awaited_lease
+    assert decision.expires_at > now
+    return decision
+
+
+def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:
+    """Return True if no rival term exists. Under a proof-only charter, a node that was lost may have one."""
+    return Use.DURABLE in clear or (Use.DURABLE in settled and not charters.is_proof_only)
+
+
+def requires_fence(facts: Facts) -> bool:
+    """Return True if a charter requires fencing, or a member's file does, which is about to add one."""
+    return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.peers.values()))
+
+
+def judge(facts: Facts, wait: Wait) -> Absence:
+    """Rule RELEASE: return what ends a wait. The fence policy and the stop times adjust it only here."""
+    nodeid, times, needs_proof = wait.nodeid, wait.times, wait.needs_proof
+    if nodeid == UNLISTED:
+        expected = max(one.expected_nodes for one in facts.ring.statuses.values())
+        is_complete = len(facts.memory.charters.nodes | facts.ring.members) >= expected
+        return Absence(wait, Use.NONE if is_complete else Use.ALL, wait.until)
+    if requires_fence(facts) and facts.memory.charters.is_proof_only:
+        needs_proof = Use.ALL  # the node may still have quorum, whatever a fence did to its storage
+    elif requires_fence(facts) and not wait.is_cut_off:
+        # A paused machine outlives any lease. But a node that only votes often has no fence device, and must
+        # not block the cluster.
+        if nodeid in facts.services.hosts and not times.reset_ms:
+            needs_proof |= Use.SERVICES
+        if nodeid in facts.fenceable:
+            needs_proof |= Use.LOCKS
+    stop_time = max(times.stop_ms / 1000, facts.services.stop_times.get(nodeid, 0.0))
+    return Absence(wait, needs_proof, wait.until + (times.reset_ms / 1000 or stop_time))
+
+
+def _released(absence: Absence, now: float) -> Absence:
+    ended = Use(sum(use for use in Use.ALL if absence.ends_at(use) <= now))
+    return absence._replace(wait=absence.wait._replace(released=absence.wait.released | ended))

@@ -1,0 +1,280 @@
+"""Chooses the nodes to fence, and turns the results into proofs. The package `fencing` runs the devices."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Set
+from math import inf
+
+from aisexec.config.types.lease_length import takeover_time
+from aisexec.services.base.service import Context
+from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.failed_stops import MemberFences
+from aisexec.services.fencing.fence_topology import Target
+from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.power_status import PowerStatus
+from aisexec.services.fencing.unfencing import Term, Unfencing
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Decision
+from aisexec.services.ledger.facts import NO_TERM, UNLISTED, ConfirmOff, Facts
+from aisexec.totem.types import LOG_WARNING, Configuration
+
+
+class Fences:
+    """Follows the ledger's decision. `send` multicasts a proof, and `update` has it decide again."""
+
+    def __init__(
+        self, context: Context, facts: Facts, send: Callable[[ConfirmOff], None], update: Callable[[], None]
+    ) -> None:
+        self._context = context
+        self._facts = facts
+        self._send = send
+        self._update = update
+        self.decision = Decision()
+        self.fencing = Fencing(context, lambda: self.decision.term is not None, self._on_fenced)
+        self.unfencing = Unfencing(self.fencing.tasks)
+        self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates)
+        self._member_fences = MemberFences(context, self.fencing, update)
+        self.is_leader: Callable[[str], bool] = lambda name: False
+        """Says whether the key-value store names a node as the one that wins a fence race."""
+        self.is_two_node = self.is_leaving = False
+        self.known_off: set[int] = set()
+        """The nodes that this node has seen off, and whose proof has not been delivered."""
+        self.confirmed_off: set[int] = set()
+        """The absent nodes whose proof has been delivered. Alerts and DLM depend on it."""
+        self.failed_stops: Set[int] = frozenset()
+        """The members of the term that cannot stop a service."""
+        self.lost_at: dict[int, float] = {}
+        """When each absent node was last in a ring with this one."""
+        self._cut_off: set[int] = set()
+        """The nodes that this node has cut off from storage in this term."""
+        self._restart_deadlines: dict[int, float] = {}
+        self._names: dict[int, str] = {}
+        self._term: Term | None = None
+        self._term_members = frozenset[int]()
+
+    # Names.
+
+    def name_of(self, nodeid: int) -> str:
+        """Return a node's name, even if a reload has removed it from the nodelist."""
+        options = self._context.options
+        name = options.names.get(nodeid) or self._facts.services.names.get(nodeid) or self._names.get(nodeid)
+        return "unlisted nodes" if nodeid == UNLISTED else name or options.learned.get(nodeid) or str(nodeid)
+
+    def find_node(self, name: str) -> int | None:
+        """Return the id of the node with this name or id, if it is configured or may still be awaited."""
+        options, ring, memory = self._context.options, self._facts.ring, self._facts.memory
+        sets = (one.charters.nodes for one in (memory, *ring.memories.values()))
+        nodes = {*options.addresses, *options.learned, *(one.nodeid for one in memory.waits)}.union(*sets)
+        return min((one for one in nodes - {UNLISTED} if name in (self.name_of(one), str(one))), default=None)
+
+    def configure(self) -> None:
+        """Read the settings again."""
+        here = self._context.nodeid
+        self._names |= self._context.options.names
+        self.is_two_node = quorum_view(self._context).is_pair
+        self.unfencing.configure(Target(here, self.name_of(here)))
+
+    def with_device(self, nodes: Iterable[int]) -> frozenset[int]:
+        """Return those of these nodes that a device can fence."""
+        config = self.fencing.config
+        return frozenset(one for one in nodes if config.is_configured and config.has_device(one))
+
+    # Events.
+
+    def on_configuration(self, change: Configuration) -> None:
+        self.power_status.cancel()
+        self.lost_at.update(dict.fromkeys(change.left, self._context.ring_ended_at))
+
+    def on_new_ring(self) -> None:
+        """Forget that members were off: they are back."""
+        members = self._facts.ring.members
+        self.known_off -= members
+        self.confirmed_off -= members
+        for nodeid in members:
+            self.lost_at.pop(nodeid, None)
+            self._restart_deadlines.pop(nodeid, None)
+            self.fencing.cancel(nodeid)
+
+    def on_term(self, *, continues: bool) -> None:
+        """Pass on the proofs that are still valid. Before a fresh term, the node may have run again."""
+        facts, members = self._facts, self._facts.ring.members
+        if not continues:
+            self.known_off.clear()
+            self.fencing.cancel_all()
+        only_loses_members = continues and members <= self._term_members
+        self._term = Term(only_loses_members and not facts.memory.charters.is_proof_only)
+        self._term_members, self._cut_off = members, set()
+        self._member_fences.on_new_term()
+        for nodeid in sorted(self.known_off):
+            self._send(ConfirmOff(facts.memory.term, nodeid))
+
+    def on_confirmed_off(self, nodeid: int) -> None:
+        self.confirmed_off.add(nodeid)
+        self.known_off.discard(nodeid)
+
+    def on_restart_announced(self, nodeid: int) -> None:
+        """Give a member whose daemon is about to restart one lease of time before it is fenced."""
+        lease = self._facts.memory.charters.awaited_lease
+        self._restart_deadlines[nodeid] = self._context.now + takeover_time(lease)
+
+    def is_restarting(self, nodeid: int) -> bool:
+        """Return True if a node has announced a restart of its daemon, and still has time to return."""
+        return self._context.now < self._restart_deadlines.get(nodeid, -inf)
+
+    def _on_fenced(self, nodeid: int, is_off: bool) -> None:
+        if is_off:
+            self.known_off.add(nodeid)
+            self._context.report_nodes_off(self.known_off)
+        elif self._facts.ring.has_term:  # otherwise the next term fences the node again
+            self._cut_off.add(nodeid)
+        if self._facts.ring.has_term:
+            self._send(ConfirmOff(self._facts.memory.term, nodeid, is_running=not is_off))
+
+    # Operators' commands.
+
+    def confirm_off(self, nodeid: int) -> bool:
+        """Accept an operator's word that an absent node is off. Return False if that needs quorum.
+
+        Outside a term, the node could boot and join another partition without our knowledge. That is ruled
+        out only if this ring has quorum, or would have it but for `wait_for_all`.
+        """
+        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        if not context.options.votequorum:
+            return True
+        if ring.has_term:
+            self._on_fenced(nodeid, is_off=True)
+            return True
+        votes = dict(quorum.votes)
+        total = max(quorum.expected, sum(votes.values()) + quorum.device)
+        has_majority = 2 * sum(votes.get(one, 1) for one in ring.members) > total
+        if not (ring.is_decided and (context.quorate or has_majority or self.is_two_node)):
+            return False
+        self._send(ConfirmOff(NO_TERM, nodeid))
+        context.report_nodes_off(ring.off | {nodeid})
+        return True
+
+    def fence(self, nodeid: int, reason: str, on_done: Callable[[str], None]) -> None:
+        """Make one attempt to fence another node, member or not. See `Fencing.request`."""
+
+        def done(problem: str) -> None:
+            self._context.call_later(0.0, self._update)  # the node may have been lost meanwhile
+            on_done(problem)
+
+        if nodeid == self._context.nodeid:
+            on_done("a node cannot fence itself")
+        elif self.decision.term is None:
+            on_done("this node has no quorum")
+        else:
+            self.fencing.request(nodeid, self.name_of(nodeid), reason, done)
+
+    # Following the decision.
+
+    def update(self, decision: Decision) -> float:
+        """Start and stop fencing. Return when to call this again."""
+        self.decision, context, statuses = decision, self._context, self._facts.ring.statuses
+        self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
+        self._note_failed_stops({one for one in statuses if decision.term and statuses[one].has_failed_stop})
+        to_remove = set(filter(self.is_to_be_removed, self.failed_stops))
+        able = (one for one, status in statuses.items() if status.can_fence and one not in to_remove)
+        starts = dict(self._candidates()) if context.nodeid == min(able, default=None) else None
+        if not decision.is_deciding:
+            due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
+            self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay)
+        for nodeid in sorted(to_remove) if starts is not None else ():
+            if self.can_power_off(nodeid):
+                self._member_fences.ensure(nodeid, self.name_of(nodeid))
+        return min((start for start in (starts or {}).values() if start > context.now), default=inf)
+
+    def _candidates(self) -> Iterator[tuple[int, float]]:
+        """Yield the nodes that have to be fenced, each with the earliest time for that."""
+        if self.is_leaving and self.is_two_node:
+            return  # it would power off the only server that stays
+        for nodeid in self.decision.awaited(Use.ALL):
+            absence = self.decision.absences[nodeid]
+            wait = absence.wait
+            is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
+            is_spared = nodeid == UNLISTED or self._facts.services.is_in_maintenance(nodeid)
+            # Without a device the attempt only logs that one is missing, which matters if proof is needed.
+            is_useful = nodeid in self._facts.fenceable or absence.needs_proof & ~wait.released
+            if is_useful and not (is_fenced or is_spared):
+                # When the cluster starts, a node that is merely slow to boot gets one lease of time.
+                start = -inf if wait.was_member or nodeid in self.lost_at else wait.until
+                yield nodeid, max(start, self._restart_deadlines.get(nodeid, -inf))
+
+    def _delay(self, nodeid: int) -> float:
+        is_off = self.power_status.is_reported_off(nodeid)
+        return 0.0 if is_off else self.race_delay(self._context.nodeid, nodeid)
+
+    def race_delay(self, fencer: int, target: int) -> float:
+        """Return the seconds for which `fencer` waits in a two-node fence race."""
+        wins = self._rank(fencer) > self._rank(target)
+        return self.fencing.config.delay if self.is_two_node and not wins else 0.0
+
+    def _rank(self, nodeid: int) -> tuple[bool, int, int]:
+        """The store's leader wins, or else the node with more active services, or else the lower id."""
+        return self.is_leader(self.name_of(nodeid)), self._facts.services.workload.get(nodeid, 0), -nodeid
+
+    def _power_status_candidates(self) -> dict[int, str]:
+        """Return the members that would be fenced if they were lost. A ring with other software has none."""
+        ring, services = self._facts.ring, self._facts.services
+        if self.decision.term is None or ring.statuses.keys() != ring.members:
+            return {}
+        return {one: self.name_of(one) for one in ring.members if not services.is_in_maintenance(one)}
+
+    def can_power_off(self, nodeid: int) -> bool:
+        """Return True if a fence of this node gives proof."""
+        return bool(self.with_device([nodeid])) and self.fencing.config.can_power_off(nodeid)
+
+    def _unfencing_obstacle(self) -> str:
+        """Return why this node must not unfence itself in its term: with `two_node`, both halves have one."""
+        for nodeid, (wait, *_) in self.decision.absences.items() if self.is_two_node else ():
+            if not (Use.SERVICES in wait.proven or wait.is_cut_off):
+                name = self.name_of(nodeid)
+                advice = f"if it is powered off, run: aisctl node confirm-off {name}"
+                return f"{name} may have fenced this node; {advice}"
+        return ""
+
+    # Members that cannot stop a service.
+
+    def _note_failed_stops(self, failing: Set[int]) -> None:
+        before, self.failed_stops = self.failed_stops, failing
+        for nodeid in sorted(before - failing) if self.decision.term else ():
+            self._member_fences.cancel(nodeid)
+        for nodeid in sorted(failing - before):
+            self._context.log(LOG_WARNING, f"Waiting for {self.describe_failed_stop(nodeid)}")
+
+    @property
+    def must_reset(self) -> bool:
+        """True if this node has to let its watchdog reset it, because it cannot stop a service."""
+        return self._facts.services.has_failed_stop and self.is_to_be_removed(self._context.nodeid)
+
+    def is_to_be_removed(self, nodeid: int) -> bool:
+        """Return True if a member is fenced or reset for its failed stop."""
+        if nodeid not in self.failed_stops or self._facts.services.is_in_maintenance(nodeid):
+            return False
+        return self._context.map.text("amf.fence_failed_stop") != "no" and self._is_dispensable(nodeid)
+
+    def _is_dispensable(self, nodeid: int) -> bool:
+        """Return True if the others can count on a term. Otherwise a fence would stop their services, too."""
+        facts = self._facts
+        others, has_vote = facts.ring.members - self.failed_stops - {nodeid}, facts.voted_since < inf
+        each = (one.voters for one in facts.memory.charters.each)
+        are_enough = (one.stands_alone or one.has_most_votes(others, with_device=has_vote) for one in each)
+        return bool(others) and all(are_enough)
+
+    def describe_failed_stop(self, nodeid: int) -> str:
+        """Return what a failed stop waits for, as a phrase to follow "waiting for"."""
+        name, is_removed = self.name_of(nodeid), self.is_to_be_removed(nodeid)
+        if is_removed and self.can_power_off(nodeid):
+            return f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"
+        if is_removed and self._facts.ring.statuses[nodeid].times.reset_ms:
+            return f"the watchdog to reset {name} (it cannot stop a service)"
+        reason = ""
+        if not self._is_dispensable(nodeid):
+            reason = ", because the cluster could not continue without it"
+        elif self.with_device([nodeid]) and not self.can_power_off(nodeid):
+            reason = ", because its fence devices only cut off storage, which would leave it in the cluster"
+        return (
+            f"{name} to stop a service, which has failed so far. It is not fenced{reason}. Remove the cause,"
+            f" or power it off and run: aisctl node confirm-off {name}"
+        )

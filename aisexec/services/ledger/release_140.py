@@ -1,0 +1,238 @@
+"""Keeps the members of release 1.4.0 serving during a rolling upgrade. The next release deletes this file.
+
+The two designs run side by side, and neither trusts the other. To the rules of this release, such a member
+has no ledger, and the doubt lasts while it is there. To the member, this node's hello says that every node
+needs proof. So the ring grants and starts only while all nodes are members or proven off, and otherwise keeps
+what its members hold.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Callable, Iterator, Mapping, Set
+from enum import IntEnum
+from functools import partial
+from math import inf
+from typing import Final, NamedTuple
+
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.service import AnomalyError, Context, Message
+from aisexec.services.durable.voters import VoterSet, current_voters, voters
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Decision
+from aisexec.services.ledger.facts import (
+    NO_TERM,
+    SERVICE,
+    ConfirmOff,
+    Facts,
+    Hello,
+    LedgerMessage,
+    Status,
+    StopTimes,
+    TermId,
+)
+
+
+class Function(IntEnum):
+    """The function numbers of release 1.4.0."""
+
+    HELLO = 0
+    BEGIN_TERM = 1
+    END_TERM = 2
+    CONFIRM_OFF = 3
+    ANNOUNCE_LEASE = 4
+    STORED = 5
+    FAILED_STOP = 6
+
+
+_HELLO: Final = struct.Struct("<4Q2H11I")
+_NODE: Final = struct.Struct("<I")
+_VOTES: Final = struct.Struct("<2I")
+_RECORD: Final = struct.Struct("<3I2H9I")
+_ABSENCE: Final = struct.Struct("<Ii5B")
+_TERM_MESSAGE: Final = struct.Struct("<2Q13I")
+_TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
+
+_HAS_COMPLETE_TABLES, _KEPT_DEVICE_VOTE, _IS_TWO_NODE = 4, 8, 32
+_FENCE, _FENCE_REQUIRED, _TAKEOVER = 0x100, 0x200, 0x400
+"""Flags of a record, beside its unleased uses. `_TAKEOVER` is multiplied by a `Use`."""
+
+
+class _Witness(NamedTuple):
+    term: TermId
+    has_complete_tables: bool
+    kept_device_vote: bool
+
+
+def _term_message(function: Function, term: TermId, *numbers: int, tail: bytes = b"") -> bytes:
+    return codec.with_header(function, _TERM_MESSAGE.pack(*term, *(*numbers, *[0] * 13)[:13]) + tail)
+
+
+def _digest(voter_set: VoterSet) -> int:
+    return 1 + zlib.crc32(repr(tuple(voter_set)).encode()) // 2
+
+
+class Release140:
+    """Speaks the old protocol while a member needs it. `deliver` passes its messages to the ledger."""
+
+    def __init__(
+        self, context: Context, facts: Facts, deliver: Callable[[int, int, LedgerMessage | None], None]
+    ) -> None:
+        self._context = context
+        self._facts = facts
+        self._deliver = deliver
+        self._last_term = NO_TERM
+        """The last term of the old protocol, unless this node has been in a term without it since."""
+        self.with_current_tables = self.with_current_services = frozenset[int]()
+        """The members whose locks, and whose table of services, release 1.4.0 lets win a merge."""
+        self._witnesses: dict[int, _Witness] = {}
+        self._has_term: bool | None = None
+        """Whether the old protocol has a term in this ring, or None while that is open."""
+        self._sent: object = None
+        self._announcements = self._acknowledged = 0
+        self._has_failed_stop = False
+
+    @property
+    def is_needed(self) -> bool:
+        """True if a member of release 1.4.0 has a ledger."""
+        return not self._context.previous_release.isdisjoint(self._context.members_with(SERVICE))
+
+    def on_new_ring(self) -> None:
+        if self._facts.memory.term.ring_seq > self._last_term.ring_seq:
+            self._last_term = NO_TERM
+        self._witnesses, self._has_term, self._sent = {}, None, None
+
+    def adjusted(self, decision: Decision) -> Decision:
+        """Return the decision with the values on which the tables of all members have to agree."""
+        if not self._witnesses or decision.is_deciding:
+            return decision
+        if self._has_term is None:
+            return decision._replace(is_deciding=True, term=None, clear=Use.NONE, settled=Use.NONE)
+        term = decision.term and (self._last_term if self._has_term else decision.term)
+        return decision._replace(accepts_commands=self._has_term, term=term)
+
+    # Sending.
+
+    def hellos(self, hello: Hello) -> list[bytes]:
+        """Return the messages that carry this node's hello."""
+        return ([self._old_hello(hello)] if self.is_needed else []) + self.translated(hello)
+
+    def translated(self, message: LedgerMessage) -> list[bytes]:
+        """Return the encodings of a message. An old member drops one of no ring without a warning."""
+        data = codec.encode(self._facts.ring.seq, message)
+        if not self.is_needed:
+            return [data]
+        wrapped = _term_message(Function.STORED, NO_TERM, tail=data)
+        if isinstance(message, ConfirmOff) and self._has_term:
+            return [wrapped, _term_message(Function.CONFIRM_OFF, self._last_term, *message[1:])]
+        return [wrapped]
+
+    def _old_hello(self, hello: Hello) -> bytes:
+        (wish, _, can_fence, times, *_), memory, ring = hello.status, hello.memory, self._facts.ring
+        assert wish is not None
+        voter_set, needed = voters(self._context), current_voters(self._context).needed
+        flags = int(Use.ALL) | _FENCE * can_fence | _FENCE_REQUIRED * wish.requires_fence
+        flags |= _TAKEOVER * wish.takeover
+        absent = sorted((voter_set.nodes | memory.charters.nodes) - ring.members)
+        numbers = wish.lease_ms, needed, flags, 1, 0, 0, 0, times.stop_ms, 0, 0, 0, wish.device_ms
+        records = [_RECORD.pack(one, *numbers, _digest(voter_set)) for one in (self._facts.nodeid, *absent)]
+        proven = {one.nodeid: one.proven for one in memory.waits}
+        is_settled = Use.LOCKS | Use.SERVICES in memory.settled
+        # Each absent node is a suspect. In a term that is not settled, it may even have acted.
+        doubts = True, False, not is_settled, False
+        absences = [_ABSENCE.pack(one, 0, proven.get(one, 0), *doubts) for one in absent]
+        bits = _HAS_COMPLETE_TABLES * (is_settled and self._last_term != NO_TERM)
+        bits |= _KEPT_DEVICE_VOTE * memory.kept_device_vote | _IS_TWO_NODE * voter_set.two_node
+        escorts = [_NODE.pack(one) for one in memory.escorts if one not in self._context.aisexec_members]
+        votes = [_VOTES.pack(*pair) for pair in voter_set.votes]
+        lists = escorts, records, absences, votes
+        sums = voter_set.expected, voter_set.needed, voter_set.device, 0, 0, voter_set.tie_breaker
+        head = _HELLO.pack(ring.seq, *self._last_term, 0, bits, hello.stopping_ms, *sums, *map(len, lists), 0)
+        return codec.with_header(Function.HELLO, head + b"".join(entry for one in lists for entry in one))
+
+    def update(self, decision: Decision, status: Status, *, is_synced: bool) -> Iterator[bytes]:
+        """Yield the old messages that are due."""
+        facts, ring = self._facts, self._facts.ring
+        if not self._witnesses or decision.is_deciding:
+            return
+        if facts.nodeid == min(self._witnesses) and self._sent != (decision.term,):
+            self._sent = (decision.term,)
+            if decision.term is None:
+                yield _term_message(Function.END_TERM, TermId(ring.seq, 0))
+            else:
+                kept_vote = self._witnesses[facts.nodeid].kept_device_vote and facts.voted_since < inf
+                yield _term_message(Function.BEGIN_TERM, decision.term, kept_vote)
+        # Whatever an old member announces, the doubt on this node's disk allows for it.
+        if self._has_term and is_synced and self._announcements > self._acknowledged:
+            self._acknowledged = self._announcements
+            digest = _digest(voters(self._context))
+            yield _term_message(Function.STORED, self._last_term, self._announcements, digest)
+        if self._has_term and status.has_failed_stop != self._has_failed_stop:
+            self._has_failed_stop = status.has_failed_stop
+            yield _term_message(Function.FAILED_STOP, self._last_term, status.has_failed_stop)
+
+    # Receiving.
+
+    def messages(self) -> Mapping[int, Message]:
+        table = {int(one): Message(partial(self._on_message, one), _TERM_MESSAGE_SIZE) for one in Function}
+        return {**table, Function.HELLO: Message(self._on_hello, EXEC_HEADER.size + _HELLO.size)}
+
+    def _on_hello(self, sender: int, data: bytes) -> None:
+        ring_seq, term_seq, time, _, bits, stopping_ms, *numbers = _HELLO.unpack_from(data, EXEC_HEADER.size)
+        start = EXEC_HEADER.size + _HELLO.size + numbers[6] * _NODE.size
+        if start + numbers[7] * _RECORD.size > len(data):
+            raise AnomalyError(f"ledger hello of {len(data)} bytes announces {numbers[7]} records")
+        if ring_seq == self._facts.ring.seq and not self._facts.ring.is_synchronised:
+            flags = bool(bits & _HAS_COMPLETE_TABLES), bool(bits & _KEPT_DEVICE_VOTE)
+            self._witnesses[sender] = _Witness(TermId(term_seq, time), *flags)
+        if sender in self._context.previous_release:
+            records = _RECORD.iter_unpack(data[start : start + numbers[7] * _RECORD.size])
+            own = next((one for one in records if one[0] == sender), (0,) * 14)
+            status = Status(None, can_fence=bool(own[3] & _FENCE), times=StopTimes(own[8]))
+            self._deliver(sender, ring_seq, Hello(status, self._facts.memory, stopping_ms))
+
+    def on_hellos(self) -> None:
+        """Choose the tables that win a merge, as the old members do."""
+        witnesses = self._witnesses
+        complete = frozenset(nodeid for nodeid, one in witnesses.items() if one.has_complete_tables)
+        self.with_current_tables, self.with_current_services = frozenset(), complete
+        if len({one.term for one in witnesses.values()}) > 1:
+            terms = {witnesses[nodeid].term for nodeid in complete}
+            groups = ({nodeid for nodeid, one in witnesses.items() if one.term == term} for term in terms)
+            covering = [frozenset(group) for group in groups if self._covers(group)]
+            self.with_current_tables = covering[0] if len(covering) == 1 else frozenset()
+            self.with_current_services = self.with_current_tables & complete
+            if self._facts.nodeid not in self.with_current_tables:
+                self._last_term = NO_TERM
+
+    def _covers(self, nodes: Set[int]) -> bool:
+        with_device = all(self._witnesses[nodeid].kept_device_vote for nodeid in nodes)
+        return voters(self._context).covers(nodes, with_device=with_device)
+
+    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        ring = self._facts.ring
+        ring_seq, time, first, second, *_ = _TERM_MESSAGE.unpack_from(data, EXEC_HEADER.size)
+        if not ring_seq:
+            self._deliver(sender, *codec.decode(data[_TERM_MESSAGE_SIZE:]))
+            return
+        if ring_seq != ring.seq or sender not in self._witnesses:
+            return
+        message: LedgerMessage | None = None
+        is_old = sender in self._context.previous_release
+        if function is Function.BEGIN_TERM and sender == min(self._witnesses):
+            self._last_term = TermId(ring_seq, time) if ring.is_synchronised else NO_TERM
+            self._has_term, self._has_failed_stop = True, False
+            self._announcements = self._acknowledged = 0
+        elif function is Function.END_TERM and sender == min(self._witnesses):
+            self._has_term = False
+        elif TermId(ring_seq, time) != self._last_term:
+            return
+        elif function is Function.ANNOUNCE_LEASE:
+            self._announcements += 1
+        elif function is Function.CONFIRM_OFF and is_old and (ring.has_term or not second):
+            message = ConfirmOff(NO_TERM, first, bool(second))
+        elif function is Function.FAILED_STOP and is_old and sender in ring.statuses:
+            message = ring.statuses[sender]._replace(has_failed_stop=bool(first))
+        self._deliver(sender, ring_seq, message)

@@ -1,0 +1,45 @@
+"""The charter that this node's configuration calls for. It counts only once a term has adopted it."""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import Final
+
+from aisexec.services.base.lease import configured_lease
+from aisexec.services.base.service import Context
+from aisexec.services.corosync.votequorum import view
+from aisexec.services.fencing.fencer import FenceConfig
+from aisexec.services.ledger.charter import Charter, Use, Voters
+from aisexec.services.ledger.facts import Status
+
+TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
+
+KEYS: Final = (
+    "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(), "amf.fence",
+    "amf.fence_required", *view.KEYS,
+)  # fmt: skip
+"""The prefixes of the cmap keys on which the charter depends."""
+
+
+def configured_charter(context: Context) -> Charter:
+    """Return the charter of this node's files and cmap keys, in which no node is in maintenance."""
+    quorum = view.quorum_view(context)
+    votes = quorum.votes or ((context.nodeid, 1),)
+    stands_alone = len(quorum.votes) == 1 or quorum.is_pair
+    is_proof_only = stands_alone or quorum.may_be_shared or not quorum.votes
+    uses = (use for use, key in TAKEOVER_KEYS.items() if quorum.is_pair and context.map.text(key) == "yes")
+    return Charter(
+        Voters(votes, quorum.tie_breaker, quorum.device, is_proof_only, stands_alone),
+        ceil(1000 * configured_lease(context)),
+        quorum.device_ms,
+        FenceConfig(context).is_required,
+        Use(sum(uses)),
+    )
+
+
+def fence_policy(status: Status) -> set[str]:
+    """Return the keys of the fence policy that are switched on in a member's files."""
+    assert status.wish is not None
+    keys = {key: use in status.wish.takeover for use, key in TAKEOVER_KEYS.items()}
+    keys |= {"amf.fence": status.can_fence, "amf.fence_required": status.wish.requires_fence}
+    return {key for key, is_on in keys.items() if is_on}

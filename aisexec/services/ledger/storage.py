@@ -1,0 +1,83 @@
+"""The file `ledger`, which holds a node's charters across a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.ledger import codec
+from aisexec.services.ledger.charter import Charter, Charters
+from aisexec.services.ledger.facts import Facts, Memory, StopTimes
+from aisexec.totem.types import LOG_ERR
+
+LEDGER_FILE: Final = "ledger"
+
+SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 5.0
+"""The bounds, in seconds, of the back-off between checks whether the file has reached the disk."""
+
+
+def doubted(wish: Charter) -> Charters:
+    """Rule EMPTY: return the set of a node that has no charter, given its configuration."""
+    return Charters((wish,), is_doubted=True)
+
+
+class Storage:
+    """Writes the file whenever its contents change. Calls `on_synced` when they have reached the disk."""
+
+    def __init__(self, context: Context, on_synced: Callable[[], None]) -> None:
+        self._context = context
+        self._on_synced = on_synced
+        self._written: tuple[Charters, dict[int, int]] | None = None
+        self._poll: Alarm | None = None
+
+    def load(self, facts: Facts, wish: Charter) -> None:
+        """Put the file's contents into the facts. A damaged file counts as a lost disk."""
+        machine, here = self._context.machine, facts.nodeid
+        content, charters, stop_ms, is_unleased = machine.load(LEDGER_FILE), None, dict[int, int](), False
+        try:
+            if content:
+                charters, stop_ms, is_unleased = codec.decode_file(content, here)
+        except ValueError as error:
+            text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
+            self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
+        if charters is not None and machine.is_synced(LEDGER_FILE):
+            self._written = charters, stop_ms
+        first = doubted(replace(wish, unleased=(here,) * is_unleased))
+        facts.memory = Memory(charters or first, has_had_state=bool(content) or not machine.has_new_disk)
+        facts.times = {nodeid: StopTimes(one) for nodeid, one in stop_ms.items()}
+
+    @property
+    def is_synced(self) -> bool:
+        """True if a restart would find what `store` was last given."""
+        return self._written is not None and self._poll is None
+
+    def store(self, facts: Facts) -> None:
+        """Start writing the file, unless it is up to date."""
+        nodes, times = facts.memory.charters.nodes, facts.times.items()
+        stop_ms = {nodeid: max(one.stop_ms, one.reset_ms) for nodeid, one in times if nodeid in nodes}
+        contents = facts.memory.charters, {nodeid: one for nodeid, one in stop_ms.items() if one}
+        if contents != self._written:
+            self._written = contents
+            self._write(SYNC_POLL_MIN)
+
+    def _write(self, pause: float) -> None:
+        assert self._written is not None
+        self._context.machine.store(LEDGER_FILE, codec.encode_file(*self._written))
+        self._check_later(pause)
+
+    def _check_later(self, pause: float) -> None:
+        if self._poll is not None:
+            self._poll.cancel()
+        self._poll = self._context.call_later(pause, lambda: self._check(pause))
+
+    def _check(self, pause: float) -> None:
+        if self._context.machine.is_synced(LEDGER_FILE):
+            self._poll = None
+            self._on_synced()
+        elif pause < SYNC_POLL_MAX:
+            self._check_later(min(2 * pause, SYNC_POLL_MAX))
+        else:  # the disk may have been full
+            self._write(pause)

@@ -1,0 +1,173 @@
+"""Rules TERM, CONTINUE and EMPTY: which ring has a term, and what a new term waits for.
+
+The functions follow `may_begin_term`, `begin_term` and `break_rings` in tests/model/ledger.pml.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Set
+from dataclasses import replace
+from functools import reduce
+from math import inf
+from operator import or_
+
+from aisexec.config.types.lease_length import takeover_time, with_drift
+from aisexec.services.ledger.charter import Charters, Use, Voters, united
+from aisexec.services.ledger.facts import NO_TERM, UNLISTED, BeginTerm, Facts, Memory, StopTimes, TermId, Wait
+
+
+def keeps_term(facts: Facts) -> bool:
+    """Rule TERM: return True while the ring's term may last. A break in the device's vote has ended it."""
+    members = facts.ring.members | _overridden(facts)
+    has_kept_vote = facts.voted_since <= facts.proposed_at
+    return facts.is_quorate and facts.memory.charters.is_majority(members, with_device=has_kept_vote)
+
+
+def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
+    """Return the message that begins a term in this ring, or None if it may have none."""
+    ring = facts.ring
+    if not facts.is_quorate:
+        return None
+    # After a first term in this ring, all members have the same memory.
+    memories = ring.memories or dict.fromkeys(ring.peers, facts.memory._replace(kept_device_vote=False))
+    old = _continued(facts, memories, now) or _fresh(facts, memories, now)
+    charters = old.charters
+    if not charters.is_majority(ring.members | _overridden(facts), with_device=facts.voted_since < inf):
+        if not facts.is_forced:
+            return None
+        charters = _members_only(facts, charters)
+    absent = (one for one in old.waits if one.nodeid not in ring.members)
+    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in ring.off else one for one in absent)
+    escorts = tuple(sorted(ring.members - ring.peers.keys()))
+    return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
+
+
+def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory | None:
+    """Rule CONTINUE: return what the witnesses of a term remember, if no other term can have begun since."""
+    found = []
+    for term in sorted({one.term for one in memories.values()} - {NO_TERM}):
+        own = {nodeid: one for nodeid, one in memories.items() if one.term == term}
+        witnesses = frozenset(own).union(*(one.escorts for one in own.values())) & facts.ring.members
+        charters = united(one.charters for one in own.values())
+        with_device = device_is_witness(facts, own.values())
+        if are_enough(charters, witnesses, with_device) and are_all(charters, witnesses, facts.ring.members):
+            waits = _joined(wait for one in own.values() for wait in one.waits)
+            if not charters.is_majority(witnesses, with_device=False):
+                # The absent nodes may have renewed their leases until the device decided for this ring.
+                restart = now + takeover_time(charters.awaited_lease)
+                waits = tuple(one._replace(until=max(one.until, restart)) for one in waits)
+            settled = reduce(or_, (one.settled for one in own.values()))
+            found.append(Memory(charters, True, term, waits, settled))
+    return found[0] if len(found) == 1 else None  # two would mean that a break of the vote went unnoticed
+
+
+def are_enough(charters: Charters, witnesses: Set[int], with_device: bool) -> bool:
+    """Return True if any other term would have needed one of the witnesses."""
+    return charters.is_majority(witnesses, with_device=with_device)
+
+
+def are_all(charters: Charters, witnesses: Set[int], members: Set[int]) -> bool:
+    """Return False if a member that is no witness may have had a term by itself, and given proofs in it."""
+    return witnesses == members or not charters.is_proof_only
+
+
+def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
+    """Return True if the quorum device cannot have voted for other nodes since the witnesses' term."""
+    return facts.voted_since <= facts.proposed_at and all(one.kept_device_vote for one in witnesses)
+
+
+def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
+    """Return one wait for each node. A release is a fact if any witness knows it; times take the longest."""
+    found: dict[int, Wait] = {}
+    for one in waits:
+        other = found.setdefault(one.nodeid, one)
+        found[one.nodeid] = one._replace(
+            until=max(one.until, other.until),
+            needs_proof=one.needs_proof | other.needs_proof,
+            times=one.times if one.times == other.times else _longest(one.times, other.times),
+            released=one.released | other.released,
+            proven=one.proven | other.proven,
+            is_cut_off=one.is_cut_off or other.is_cut_off,
+        )
+    return tuple(found[nodeid] for nodeid in sorted(found))
+
+
+def _longest(*announced: StopTimes) -> StopTimes:
+    """Return times that count on no watchdog and on no single service."""
+    return StopTimes(max(max(one.stop_ms, one.reset_ms) for one in announced))
+
+
+def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
+    """Return the memory of a term that may have missed others, and therefore waits for every absent node."""
+    ring, charters = facts.ring, united(one.charters for one in memories.values())
+    charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
+    until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)
+    waits = [
+        Wait(nodeid, until, charters.proof_for(nodeid), _longest(facts.times.get(nodeid, StopTimes())))
+        for nodeid in sorted(charters.nodes - ring.members)
+    ]
+    if any(one.expected_nodes for one in ring.statuses.values()):
+        waits.insert(0, Wait(UNLISTED, now, Use.NONE, StopTimes()))
+    return Memory(charters, True, NO_TERM, tuple(waits))
+
+
+def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters) -> bool:
+    """Rule EMPTY: return True if a member may have lost a charter, or has no disk that could hold one."""
+    ring = facts.ring
+    has_state = any(one.has_had_state for one in memories.values()) or ring.statuses.keys() > memories.keys()
+    if not has_state and charters.covers(memories.keys()):
+        return False  # the cluster is new
+    return charters.is_doubted or memories.keys() != ring.members
+
+
+def device_overlap(charters: Charters, members: Set[int]) -> float:
+    """Rule RELEASE: return the seconds for which absent nodes may still count the vote that this ring needs.
+    """
+    if charters.is_majority(members, with_device=False):
+        return 0.0
+    return with_drift(max(one.device_ms for one in charters.each) / 1000)
+
+
+def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
+    """Return those of these nodes that no member's nodelist has."""
+    return frozenset(nodes).difference(*(wish.voters.nodes for wish in facts.ring.peers.values()))
+
+
+def _overridden(facts: Facts) -> frozenset[int]:
+    """Return the nodes that are proven off and removed. They count as having voted (assumption 1)."""
+    waits = facts.memory.waits if facts.ring.has_term else ()
+    if any(one.expected_nodes for one in facts.ring.statuses.values()):
+        return frozenset()  # without a nodelist, no file removes a node
+    return removed(facts, {*facts.ring.off, *(one.nodeid for one in waits if one.proven == Use.ALL)})
+
+
+def _members_only(facts: Facts, charters: Charters) -> Charters:
+    """Return the charter that `corosync-quorumtool -e` forces, like etcd's `--force-new-cluster`."""
+    wish = facts.ring.peers[facts.nodeid]
+    votes = tuple((nodeid, 1) for nodeid in sorted(facts.ring.members))
+    voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
+    lease_ms = round(1000 * charters.awaited_lease)
+    return Charters((replace(wish, voters=voters, lease_ms=lease_ms, takeover=Use.NONE, unleased=()),))
+
+
+def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
+    """Rule RELEASE: return the wait for a member of the last term, whose ring has ended at `ended_at`."""
+    memory, times = facts.memory, facts.times.get(nodeid, StopTimes())
+    # A node that may have quorum by itself feeds its watchdog. In a term that was not settled, it may still
+    # have run what an earlier daemon with other settings had started.
+    if memory.charters.is_proof_only:
+        times = times._replace(stop_ms=max(times.stop_ms, times.reset_ms), reset_ms=0)
+    if Use.SERVICES not in memory.settled:
+        times = _longest(times)
+    until = ended_at + takeover_time(memory.charters.awaited_lease)
+    return Wait(nodeid, until, memory.charters.proof_for(nodeid), times, was_member=True)
+
+
+def after_ring(facts: Facts, ended_at: float) -> tuple[Wait, ...]:
+    """Return the waits once the ring has broken. From then on, no member can renew a lease in it."""
+    ring, memory = facts.ring, facts.memory
+    waits = {one.nodeid: one for one in memory.waits}
+    if facts.has_had_term:
+        for nodeid in (ring.members & memory.charters.nodes) - {facts.nodeid}:
+            waits[nodeid] = wait_for_member(facts, nodeid, ended_at)
+    return tuple(one.with_proof(ring.left.get(nodeid, Use.NONE)) for nodeid, one in sorted(waits.items()))
