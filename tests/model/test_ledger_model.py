@@ -133,6 +133,7 @@ def test_split_keeps_one_holder_only_with_all_its_rules(options, tmp_path):
     assert "WITHOUT" in options or not re.search("Search not completed|depth too small", report)
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.parametrize("options", ["", *(f"WITHOUT={rule}" for rule in rules_of(DISK))])
 def test_file_is_as_safe_as_an_atomic_write_only_with_all_its_rules(options, tmp_path):
     assert ("assertion violated" if options else "errors: 0") in verify(options, tmp_path, DISK)

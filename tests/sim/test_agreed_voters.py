@@ -17,6 +17,8 @@ from aisexec_ipc.votes import TieBreaker
 from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
+pytestmark = pytest.mark.tier("ci")
+
 FIVE = "seed 1\nnodes 1 2 3 4 5\ntimeouts token=1.0 consensus=1.2\nquorum provider=1\nheal 30\n"
 STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
 12 partition 1,2/3,4,5 18\n20 start 4\n20 start 5
@@ -31,6 +33,8 @@ def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover(monkeypatc
     assert runs_twice(plan, expect_three_votes)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
     seen = []
@@ -60,6 +64,8 @@ def with_three_votes_for_node_1(options, nodeid):
     return replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=votes))
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("restarts_ring", [True, False])
 def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypatch, restarts_ring):
     """Node 1 gives up its three votes, misses the confirmation, and takes them back when it is alone."""
@@ -89,6 +95,7 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypa
     assert runs_twice(plan, prepare)
 
 
+@pytest.mark.tier("test")
 def test_halves_that_restart_with_different_tie_breakers_do_not_both_act(monkeypatch):
     """Node 2 has seen node 1 choose node 2. Then each restarts alone, and chooses itself."""
 
@@ -163,6 +170,7 @@ def test_nodes_outside_a_complete_nodelist_do_not_help_to_cover():
     assert three._replace(expected=5, needed=3).covers({3, 4, 5})
 
 
+@pytest.mark.tier("test")
 def test_more_promises_than_the_limit_need_all_their_nodes():
     agreed = AgreedVoters()
     sets = [VoterSet(((1, 1), (2, 1), (3, 1)), 3, 2, device) for device in range(PROMISED_MAX + 1)]
@@ -210,6 +218,8 @@ def hello_of(nodeid, last_term, absent=FOUR, **fields):
     return hello._replace(**{"voters": FOUR, **fields})
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("joiner", "witnesses"),
     [

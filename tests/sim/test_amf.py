@@ -14,6 +14,8 @@ from aisexec_ipc.layouts.amf import AmfRequest, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover
 from tests.harness.simulated import FAST
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = """
 service web {
     run = /usr/sbin/nginx -g "daemon off;"
@@ -73,6 +75,7 @@ def starts(cluster, since):
     return [one.at for one in records if one.at >= since and one.content[0].startswith("safComp=program")]
 
 
+@pytest.mark.tier("test")
 def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     for node in cluster.nodes.values():
         node.guard.inject("fail", "web", 10_000)
@@ -184,6 +187,7 @@ def test_locks_and_maintenance_survive_a_cluster_restart(cluster):
     assert cluster.runs("web", "beta", within=1.0)
 
 
+@pytest.mark.tier("test")
 def test_status_history_and_what_if_describe_the_service(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)

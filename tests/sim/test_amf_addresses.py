@@ -1,5 +1,7 @@
 """Virtual IP addresses: gratuitous ARP after a merge, and recovery from an address conflict."""
 
+import pytest
+
 from aisexec_guard.protocol import UNKNOWN_STATUS
 from tests.harness.failover import Failover
 
@@ -18,6 +20,7 @@ def started():
     return cluster
 
 
+@pytest.mark.tier("ci")
 def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
     cluster = started()
     guard, announced = cluster.node("alpha").guard, []

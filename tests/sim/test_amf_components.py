@@ -16,6 +16,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
 from tests.harness.failover import NEEDED, Failover, described
 
+pytestmark = pytest.mark.tier("ci")
+
 WALKTHROUGH = """
 group {
     name = testamf
@@ -43,6 +45,8 @@ A = NEEDED | Callbacks.READINESS_SET | Callbacks.HEALTHCHECK
 PLACES = ("alpha alpha alpha alpha", "alpha beta gamma alpha", "beta beta gamma gamma")
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("places", PLACES)
 def test_openais_walkthrough_gives_the_documented_callbacks(places):
     """Follow chapter 10, with the components on one node or spread over several."""
@@ -137,6 +141,7 @@ X, Y = (f"safComp=a,safSu={unit},safSg=raid,safApp=testamf" for unit in "xy")
 CSI = "safCsi=a,safSi=raid,safApp=testamf"
 
 
+@pytest.mark.tier("test")
 def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     text = """
     safAmfCluster = demo {
@@ -178,6 +183,7 @@ def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     assert "one (first choice): standby" in cluster.why("first")
 
 
+@pytest.mark.tier("test")
 def test_components_started_by_amf_register_get_roles_and_fail_over():
     cluster = Failover(RAID).start()
     cluster.pass_time(1)
@@ -291,6 +297,7 @@ def test_startup_waits_for_external_components_only_until_its_timeout():
     assert cluster.component(Y, "alpha").error is CsError.BAD_OPERATION, "it belongs to beta"
 
 
+@pytest.mark.tier("test")
 def test_protection_group_tracking_reports_changes(pair):
     cluster, _, y = pair
     assert y.track(CSI, TrackFlag.CURRENT | TrackFlag.CHANGES_ONLY, room=1) == (CsError.NO_SPACE, [])
@@ -384,6 +391,7 @@ safAmfCluster = c {
 """
 
 
+@pytest.mark.tier("test")
 def test_n_way_units_are_active_for_one_instance_and_standby_for_the_other():
     cluster = Failover(N_WAY).start()
     x = cluster.component("safComp=a,safSu=one,safSg=db,safApp=shop", "alpha")

@@ -14,6 +14,8 @@ from aisexec.sim.plans.plan import parse
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
@@ -109,6 +111,7 @@ def test_expired_lease_suffices_if_fencing_is_not_required():
     assert cluster.runs("web", "beta", within=7.0)
 
 
+@pytest.mark.tier("test")
 def test_fencing_fails_if_the_device_still_reports_on():
     cluster = three(AGENT)
     cluster.fence_devices.lies = True

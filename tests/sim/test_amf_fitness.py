@@ -7,6 +7,8 @@ from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = """
 service web {
     run = /bin/web
@@ -99,6 +101,7 @@ def test_links_are_ignored_while_a_member_cannot_follow_the_reports():
     assert cluster.runs("web", "beta")
 
 
+@pytest.mark.tier("test")
 def test_failed_node_check_moves_the_service_after_fall_without_a_restart():
     cluster = started(GATEWAY)
     health(cluster, "alpha").failing.add("gateway")
@@ -169,6 +172,7 @@ def test_nothing_moves_to_or_from_a_node_in_maintenance():
     assert cluster.runs("web", "gamma", within=3)
 
 
+@pytest.mark.tier("test")
 def test_changed_checks_apply_without_a_restart():
     text = "service web {\n mount = /dev/sda1 /srv\n run = /bin/web\n OPTIONS\n}\n"
     cluster = started(text.replace("OPTIONS", "check = /bin/check\n every = 1h"))

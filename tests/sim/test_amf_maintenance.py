@@ -9,6 +9,8 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover
 from tests.harness.simulated import Client
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 MOMENTS = [step * 0.0003 for step in range(16)]
 """Delays in seconds that span a few token rotations."""
@@ -40,6 +42,8 @@ def outcomes(scenario):
     return found
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("at", ["beta", "gamma"])
 def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):

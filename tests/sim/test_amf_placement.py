@@ -12,6 +12,8 @@ from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover, described
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def conf(**services):
     """Return an amf.conf. Each argument holds the lines of a service, separated by semicolons."""
@@ -106,6 +108,8 @@ def test_replicated_leader_is_promoted_where_its_follower_can_run():
     assert len(cluster.running("db", "redis")) == 3
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("minutes", "remembered"), [(19, True), (21, False)])
 def test_failure_after_a_long_run_gives_the_other_nodes_another_try(minutes, remembered):
     table = Table(described(conf(db="", app="with = db"), 2))
@@ -137,6 +141,7 @@ def test_follower_moves_nothing_while_a_member_runs_the_previous_release():
 # Separation.
 
 
+@pytest.mark.tier("test")
 def test_services_that_must_stay_apart_never_share_a_node():
     cluster = Failover(conf(dns2="apart = dns1", dns1="")).start()
     assert cluster.runs("dns2", "beta")
@@ -189,6 +194,7 @@ def test_reload_separates_services_that_share_a_node():
 # Failback.
 
 
+@pytest.mark.tier("test")
 def test_failback_waits_for_an_uninterrupted_delay_and_yields_to_an_operator():
     cluster = Failover(conf(web="failback = 6s", now="failback = yes")).start()
     assert cluster.runs("web", "alpha")

@@ -15,6 +15,8 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 
+pytestmark = pytest.mark.tier("ci")
+
 DB = """
 service db {
     address = 192.0.2.10/24
@@ -64,6 +66,7 @@ def best(cluster, *names):
     return max(names, key=found.__getitem__)
 
 
+@pytest.mark.tier("test")
 def test_best_replica_is_promoted_before_it_gets_the_address(cluster):
     first = best(cluster, "alpha", "beta", "gamma")
     assert promoted(cluster) == cluster.running("db", "address") == [first]
@@ -199,6 +202,8 @@ def test_primary_that_no_table_remembers_stays_the_only_primary(cluster, first):
     assert sorted(cluster.running("db", "pgsql")) == list(NAMES[:3])
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("score", "expected"), [("1000", True), ("-INFINITY", False)])
 def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expected):
     cluster = Failover(DB, 2, FENCE, quorum=TWO).start()
@@ -263,6 +268,7 @@ def test_guard_knows_of_a_promotion_before_the_agent_runs(cluster, monkeypatch):
     assert keys[0].endswith("+")
 
 
+@pytest.mark.tier("test")
 def test_primary_whose_configuration_has_changed_is_not_reported_as_a_standby(cluster):
     first = promoted(cluster)[0]
     runner = next(iter(cluster.engine(first).local.runners.values()))

@@ -6,6 +6,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import SERVICE_NAME, Callbacks, Invoked, Operation
 from tests.harness.failover import NEEDED, Component, Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 UNIT = """
             safSu = {0} {{
                 saAmfSUHostedByNode = {0}
@@ -91,6 +93,7 @@ def test_failover_waits_for_the_cleanup(pair):
     assert beta.take_callbacks() == ["ACTIVE"]
 
 
+@pytest.mark.tier("test")
 def test_instantiation_lock_stops_a_proxied_component_and_unlock_starts_it(pair):
     cluster, alpha, beta = pair
     for operation in (Operation.LOCK, Operation.LOCK_INSTANTIATION):

@@ -18,6 +18,8 @@ from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import HaState, Operation
 from tests.harness.failover import NAMES, Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = """
 service web {
     run = /usr/sbin/nginx -g "daemon off;"
@@ -164,6 +166,8 @@ def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
     assert_undisturbed(cluster, since)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("returns", [True, False])
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
 def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lost(where, returns):
@@ -224,6 +228,8 @@ safAmfCluster = demo {
 """
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("in_time", [True, False], ids=["in time", "too late"])
 def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, monkeypatch):
     """Of two equally new tables, that of the lower node id wins: here the empty table of the restarted alpha.
@@ -301,6 +307,7 @@ def roles(cluster):
     }
 
 
+@pytest.mark.tier("test")
 def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatch):
     """The guard stops it after `NodeRunning` is sent and before that is delivered."""
     cluster = make(2, BOTH, quorum=TWO)

@@ -8,6 +8,8 @@ from aisexec.sim.cluster.history import Notified, Violation
 from aisexec.sim.services.amf import one_active
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 PROGRAM = "service two {\n run = /usr/sbin/nginx\n address = 192.0.2.100/24\n}\n"
 DISK = "service two {\n mount = /dev/sdb /srv\n run = /usr/sbin/nginx\n}\n"
 
@@ -53,6 +55,7 @@ def test_mount_is_kept_if_a_takeover_would_need_fencing():
     assert pause(cluster, "alpha", "beta", "gamma") == [(1, "frozen"), (1, "thawed")]
 
 
+@pytest.mark.tier("test")
 def test_checker_detects_a_thaw_that_does_not_wait_for_the_ledger(monkeypatch):
     def thaw(self):
         self.cancel()

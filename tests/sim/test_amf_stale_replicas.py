@@ -24,6 +24,8 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 from tests.sim.test_amf_promotion import DB, promoted
 
+pytestmark = pytest.mark.tier("ci")
+
 DEVICE = DeviceOptions(
     votes=1, timeout=round(Arbiter.TRUST * 1000), sync_timeout=round(Arbiter.SILENCE * 2000)
 )
@@ -142,6 +144,8 @@ def orders():
                 yield pytest.param(kind, order, waits, id=name, marks=marks)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("kind", "order", "waits"), list(orders()))
 def test_no_row_is_lost_in_any_order_of_two_power_losses(kind, order, waits):
     database = Database(kind)
@@ -196,6 +200,7 @@ def test_checker_demands_a_primary_when_one_of_two_nodes_with_a_device_is_lost(f
     assert Replicas(result.history, "db").must_have_primary()
 
 
+@pytest.mark.tier("test")
 def test_checker_finds_a_survivor_that_distrusts_its_record():
     plan = parse(NODE_LOST.format(fault="unplug 2", survivor=1))
     violation = run(plan, mutation="amf-never-certain").violation
@@ -281,6 +286,7 @@ def test_gone_does_not_promote_a_replica_whose_unfenced_primary_may_have_continu
     database.recover()
 
 
+@pytest.mark.tier("test")
 def test_only_the_explicit_command_promotes_a_stale_replica():
     database = Database("two", DB.replace("standby = all", "standby = all\n prepare = /bin/follow"))
     cluster, first, (other,) = database.cluster, database.first, database.others

@@ -11,6 +11,8 @@ from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 DB = """
 service db {
     address = 192.0.2.10/24
@@ -134,6 +136,7 @@ def test_failover_waits_for_an_agents_stop():
     assert cluster.log.read() == on("alpha", "-", agents[::-1]) + on("beta", "+", agents)
 
 
+@pytest.mark.tier("test")
 def test_all_nodes_show_the_step_that_a_service_is_waiting_for():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\n}").start()
     assert cluster.runs("db", "alpha")
@@ -287,6 +290,7 @@ def test_guard_is_told_to_stop_a_backing_device_after_its_file_system():
     assert asked == {"safComp=drbd-promote@r0": True, "safComp=mount": False, "safComp=postgresql": False}
 
 
+@pytest.mark.tier("test")
 def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
     cluster = Failover(DB, 2).start()
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 10.0)

@@ -21,6 +21,8 @@ from tests.harness.failover import NAMES, Failover
 from tests.sim.test_fence_levels import levels
 from tests.sim.test_rehearsal import cluster as files_of
 
+pytestmark = pytest.mark.tier("ci")
+
 SERVICES = """
 service web {
     run = /usr/sbin/nginx
@@ -138,6 +140,7 @@ def test_member_that_breaks_the_tie_is_not_fenced(breaker, is_fenced):
     assert where(cluster, "web") == ["beta" if is_fenced else "alpha"]
 
 
+@pytest.mark.tier("test")
 def test_member_is_not_dispensable_on_votes_that_may_be_missing():
     pair = VoterSet(((1, 1), (2, 1)), expected=3, needed=2, device=1)
     assert is_dispensable({1}, pair, has_device_vote=True, wins_tie=False)
@@ -270,6 +273,8 @@ def test_world_recovers_from_failed_stops_at_its_last_fault(seed):
     assert run(plan).what == ""
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("protection", ["none", "fence", "watchdog"])
 def test_rehearsed_failed_stop_runs_a_service_twice_only_without_protection(protection):
     sections = {
@@ -318,6 +323,7 @@ def test_step_that_moves_into_a_new_service_stops_before_it_starts_there(is_cut_
     assert held.index(("ended", moved)) < next(at for at, one in enumerate(held) if "Sg=cache" in one[1])
 
 
+@pytest.mark.tier("test")
 def test_agent_that_another_service_runs_after_is_awaited_for_both_stop_timeouts():
     volume = "service lv {\n agent = ocf:sim:Volume\n stop = 2s\n}\n"
     cluster = Failover(volume + "service fs {\n after = lv\n agent = ocf:sim:Files\n stop = 3s\n}\n").start()

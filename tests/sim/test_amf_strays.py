@@ -8,6 +8,8 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 TWO = QuorumOptions(expected_votes=2, two_node=True)
 DB = """
 service db {
@@ -37,6 +39,7 @@ def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
     assert cluster.running("db", "unit") == ["beta"]
 
 
+@pytest.mark.tier("test")
 def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
     cluster = Failover(DB)
     copies = {name: cluster.node(name).guard.by_systemd for name in ("beta", "gamma")}

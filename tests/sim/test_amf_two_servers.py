@@ -20,6 +20,8 @@ from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover, described
 from tests.harness.simulated import Client
 
+pytestmark = pytest.mark.tier("ci")
+
 DB = "service db {\n run = /usr/bin/db\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
@@ -111,6 +113,7 @@ def request_lock(cluster, name, flags):
     return lck.LckStatus(lck.LCK_LOCK_RESPONSE.unpack(program.call(lck.LCK_LOCK_REQUEST.pack(wanted))).status)
 
 
+@pytest.mark.tier("test")
 def test_orphan_lock_survives_a_restart_of_its_node():
     cluster = on_beta()
     assert request_lock(cluster, "beta", lck.LckFlag.ORPHAN) is lck.LckStatus.GRANTED

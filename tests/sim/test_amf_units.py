@@ -6,6 +6,8 @@ from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = """
 service web {
     unit = nginx.service
@@ -40,6 +42,8 @@ def test_systemd_unit_that_died_during_a_daemon_restart_is_restarted(cluster):
     assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 5)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("by_hand", [True, False])
 def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand(cluster, by_hand):
     programs = cluster.node("alpha").guard

@@ -25,6 +25,8 @@ from aisexec.sim.services.amf import one_active
 from aisexec_ipc.layouts import votequorum
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
 
+pytestmark = pytest.mark.tier("ci")
+
 ROLLED_BACK = f"""{THREE}heal 22
 {STARTED}1 use 1 10 amf
 4 leave 3
@@ -181,6 +183,7 @@ def test_node_without_history_doubts_absent_nodes_beside_a_corosync_member():
     assert not runs_twice(HALF_MIGRATED, runs_corosync((3, 0, 12.9), (2, 7.9, 1000)))
 
 
+@pytest.mark.tier("test")
 def test_lease_of_a_removed_node_stays_on_record():
     records = {1: Record(3200, level=1), 2: Record(3200, level=1), 3: Record(23_000, needed=1, level=1)}
     pair = VoterSet(((1, 1), (2, 1)), 2, 2)
@@ -232,6 +235,8 @@ def set_master_wins(device):
     device.want(Pending("master", request))
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("master_wins", "steps"), [(False, "28.6 leave 1\n"), (True, "")])
 def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monkeypatch, master_wins, steps):
     def prepare(network):
@@ -292,6 +297,7 @@ def test_reload_that_adds_nodes_leaves_the_lease_unconfirmed_until_enough_have_j
     assert seen == [True, False, True]
 
 
+@pytest.mark.tier("test")
 def test_daemon_that_restarts_with_other_voters_inherits_no_unlimited_lease():
     seen = []
 
@@ -368,6 +374,7 @@ def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
     assert claims == [Claim.NOTHING]
 
 
+@pytest.mark.tier("test")
 def test_votes_that_are_set_at_run_time_reach_the_record():
     seen = []
 
@@ -420,6 +427,7 @@ def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
     assert not runs_twice(plan, prepare)
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize(("votes", "expected"), [(1, False), (3, True)])
 def test_last_ring_is_not_weighed_with_new_votes(votes, expected):
     weighted = VoterSet(((1, 1), (2, 1), (3, 3)), 5, 3)
@@ -458,6 +466,7 @@ def listing(options, count):
     return replace(options, addresses=addresses, quorum=quorum, keys=keys)
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize(("before", "after"), [(1, 2), (2, 3), (3, 2), (2, 1)])
 def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, after):
     confirmed = []

@@ -25,6 +25,8 @@ from aisexec.sim.services.lck import exclusion
 from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
 from aisexec_ipc.votes import TieBreaker
 
+pytestmark = pytest.mark.tier("ci")
+
 LINGERING_VOTE = """
 seed 1
 nodes 1 2
@@ -285,6 +287,8 @@ def configure(node, keys, **options):
     node.options = replace(node.options, quorum=quorum, keys={**node.options.keys, **keys})
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("rates", [(1.0, 1.0), (0.95, 1.05)])
 def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatch, rates):
     clocks = cycle(rates)
@@ -406,6 +410,7 @@ def test_half_needs_proof_while_the_nodes_have_different_tie_breakers(monkeypatc
     assert has_two_holders(ROLLING_RESTART, prepare)
 
 
+@pytest.mark.tier("test")
 def test_node_that_gets_a_term_while_its_ring_breaks_vouches_for_no_predecessor():
     simulation = Simulation(parse(ODD_TOTAL.partition("3 partition")[0]), trace=False)
     simulation.run()

@@ -19,6 +19,8 @@ from aisexec.totem.connectivity import Connectivity
 from tests.harness.simulated import FAST, Cluster, formed
 from tests.sim.connectivity_study import both, study
 
+pytestmark = pytest.mark.tier("ci")
+
 GRAPHS = int(os.environ.get("AISEXEC_CONNECTIVITY_GRAPHS", "22"))
 BATCHES = 11
 """One batch for each kind of graph, which the seed determines."""
@@ -49,6 +51,7 @@ def check(net):
         promise.check(net.history)
 
 
+@pytest.mark.tier("test")
 def test_one_way_link_excludes_one_of_three_nodes():
     """corosync#750: 3 hears 1, and 1 does not hear 3."""
     net = broken(3, [(3, 1)])
@@ -131,6 +134,9 @@ def test_ring_recovers_soon_after_forged_joins():
     net.settle([1, 2, 3], within=connectivity.rejoin_bound)
 
 
+@pytest.mark.tier("all", from_seed=3)
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("seed", range(16))
 def test_probing_changes_no_frame_on_fully_connected_networks(seed, monkeypatch):
     """Packet loss, crashes, restarts and partitions must not trigger connectivity probing."""
@@ -174,6 +180,8 @@ SLOW = replace(FAST, token=3.05, token_retransmit=0.7262, consensus=3.66)
 """Timeouts with which a commit token is retransmitted only after the wait for its sender's JOIN."""
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("settings", "seed"), [(FAST, 0), (SLOW, 0), (SLOW, 1), (SLOW, 2), (SLOW, 3)])
 def test_ring_forms_with_a_node_that_does_not_probe(settings, seed):
     """Node 1 behaves like corosync. All links work, but the other nodes suspect them for a while."""

@@ -12,6 +12,8 @@ from aisexec.sim.services.lck.grants import grants
 from aisexec_ipc.errors import CsError
 from tests.sim.test_handover import answer
 
+pytestmark = pytest.mark.tier("ci")
+
 PLAN = """
 seed 1
 nodes 1 2 3
@@ -82,6 +84,7 @@ def test_compatible_shared_request_is_not_delayed(cut):
     assert second.since - cut < 2.6
 
 
+@pytest.mark.tier("test")
 def test_no_wait_request_gets_try_again(cut):
     result = run(plan(cut, "6.8 lck.try 1 11 exclusive\n"))
     assert len(granted(result)) == 1

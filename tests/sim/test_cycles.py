@@ -6,9 +6,13 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+import pytest
+
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Step
+
+pytestmark = pytest.mark.tier("ci")
 
 CYCLES = 9
 NODES = (1, 2, 3, 4, 5)

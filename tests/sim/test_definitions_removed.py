@@ -13,6 +13,8 @@ from tests.harness.failover import NAMES, described
 from tests.sim.test_definitions import DB, PG, RENAMED, make, reload, restart, start, started, stop
 from tests.sim.test_definitions import starts_and_stops as events
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = DB.replace("service db", "service web")
 ELSEWHERE = WEB.replace("}", " nodes = beta gamma\n}")
 BETWEEN = {
@@ -59,6 +61,8 @@ def test_service_that_is_added_again_waits_for_a_lost_node_in_maintenance(betwee
     assert events(cluster.history, "db", "pg") == RENAMED
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("between", ["other service", "empty"])
 def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
     cluster = started()

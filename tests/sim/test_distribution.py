@@ -22,6 +22,8 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from tests.harness.failover import NAMES, Failover, described
 from tests.sim.test_definitions import DB, OTHER, PG, is_undisturbed, reload, start, stop
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def write(node, text):
     """Edit a node's amf.conf by hand."""
@@ -73,6 +75,7 @@ def files(cluster):
     return [node.config_files.texts.get(AMF_CONF) for node in cluster.nodes.values()]
 
 
+@pytest.mark.tier("test")
 def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
     cluster = started()
     checked = apply(cluster, PG, is_check=True)
@@ -88,6 +91,7 @@ def test_change_is_previewed_installed_everywhere_and_can_be_rolled_back():
     assert cluster.runs("pg")
 
 
+@pytest.mark.tier("test")
 def test_one_node_that_objects_or_cannot_write_stops_the_change_everywhere():
     cluster = started()
     outcome = apply(cluster, PG + "# invalid on 3\n")
@@ -156,6 +160,7 @@ def test_change_is_refused_while_a_member_cannot_receive_files(release, named):
     assert files(cluster) == [DB] * 3
 
 
+@pytest.mark.tier("test")
 def test_daemons_take_files_only_from_root_and_only_with_encryption(monkeypatch):
     cluster = make()
     gamma = cluster.node("gamma")
@@ -259,6 +264,8 @@ def commit_whatever_the_verdicts(self, new, decide=Round._decide):
     decide(self, new)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("owner", "member", "fault", "steps", "promise"),
     [

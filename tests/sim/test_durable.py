@@ -22,6 +22,8 @@ from aisexec.sim.plans.plan import Plan, parse
 from tests.conftest import variant
 from tests.unit.journal.disk import Disk as Files
 
+pytestmark = pytest.mark.tier("ci")
+
 PARTIAL_WRITES = """
 seed 1
 nodes 1 2 3
@@ -94,6 +96,7 @@ heal 10
 """
 
 
+@pytest.mark.tier("test")
 @pytest.mark.parametrize(
     "plan",
     [parse(PARTIAL_WRITES), *(variant(make_plan(seed, profile="power")) for seed in range(500, 510))],
@@ -136,6 +139,7 @@ def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch)
     assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(5))
 def test_compiled_and_python_overwrites_write_the_same_journal(seed: int, monkeypatch: pytest.MonkeyPatch):
     def simulate() -> tuple[object, ...]:
@@ -180,6 +184,7 @@ def calls_for_durable_state(messages: int) -> int:
     return sum(counts[0] for (path, _, name), counts in stats.items() if is_for_durable_state(path, name))
 
 
+@pytest.mark.tier("test")
 def test_unused_durable_state_adds_no_cost_per_message() -> None:
     assert calls_for_durable_state(1000) == calls_for_durable_state(10)
 

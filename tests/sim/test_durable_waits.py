@@ -17,6 +17,7 @@ def resume_anyway(monkeypatch):
     monkeypatch.setattr(agreement, "decide", lambda *all: view_change.decide(*all)._replace(may_resume=True))
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("plan", [TWO + NEW_DISK, THREE], ids=["half of the disks", "never complete"])
 def test_nodes_that_cannot_know_may_wait(plan):
     result = run(parse(plan + OPEN))
@@ -24,6 +25,7 @@ def test_nodes_that_cannot_know_may_wait(plan):
     assert not must_have_durable_state(result.history)
 
 
+@pytest.mark.tier("ci")
 def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
     """Node 1 ends with the same view as after NEW_DISK alone, but node 2 has committed a later one."""
     plan = TWO + (
@@ -36,6 +38,7 @@ def test_one_of_two_disks_may_lack_an_acknowledged_change(monkeypatch):
     assert run(parse(plan)).what.startswith("durable checkpoints")
 
 
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("faults", [NEW_DISK, "6 unplug 3\n"], ids=["new disk", "absent node"])
 def test_needless_wait_is_found(faults, monkeypatch):
     def wait_for_all(replicas, present, configured):

@@ -12,6 +12,8 @@ from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import Step, parse
 from tests.conftest import variant
 
+pytestmark = pytest.mark.tier("ci")
+
 TOKEN, CONSENSUS = 5.0, 6.0
 FAULT = 24.0
 """The time of each test's fault. The checkers of early consensus regard the start as forgotten by then."""
@@ -115,6 +117,8 @@ def test_ring_with_other_software_or_timeouts_waits_for_consensus(setup):
     assert_ring(checked(plan_of((0, "crash 1"), nodes=3, setup=setup)), (2, 3), LATE)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("is_offered", "within"), [(False, LATE), (True, EARLY)])
 def test_reload_withdraws_or_makes_the_offer_of_one_node(is_offered, within):
     plan = plan_of((0, "crash 1"), nodes=3)

@@ -16,6 +16,8 @@ from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 from tests.sim.test_amf_fencing import WEB, events, three, two
 
+pytestmark = pytest.mark.tier("ci")
+
 AGENTS = {
     "crash": "fence_kdump",
     "board": "fence_ipmilan ip=board",
@@ -34,6 +36,7 @@ def ledger(cluster, name):
     return cluster.node(name).executive.services[Ledger.id]
 
 
+@pytest.mark.tier("test")
 def test_level_that_only_pings_does_not_count_as_a_fence():
     cluster = three(device_keys({"ping": "fence_heuristics_ping ping_targets=gateway"}, "ping"))
     cluster.partition([1], [2, 3])
@@ -86,6 +89,8 @@ def test_slow_device_needs_a_longer_timeout():
     assert cluster.fence_devices.switched == [("alpha", "reboot")]
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("written", "is_off"), [("board", True), ("pdu_a + pdu_b", False), ("sbd, disk", None)]
 )
@@ -135,12 +140,14 @@ def test_loser_of_two_nodes_stays_fenced_while_it_is_cut_off():
     assert cluster.running("web") == ["alpha"]
 
 
+@pytest.mark.tier("test")
 def test_checker_finds_a_node_that_undoes_its_fence(monkeypatch):
     monkeypatch.setattr(Ledger, "_unfencing_obstacle", lambda self: "")
     with pytest.raises(Violation, match="undid its fence"):
         unfenced.check(split_two_nodes().history)
 
 
+@pytest.mark.tier("test")
 def test_services_avoid_a_node_that_cannot_unfence_itself():
     own = {"amf.fence_device.5.node.0": text("alpha ip=broken")}
     own |= {f"amf.fence_device.5.node.{place}": text(name) for place, name in ((1, "beta"), (2, "gamma"))}
@@ -163,6 +170,7 @@ def test_node_that_loses_its_access_stops_its_services_before_it_unfences_itself
     assert len(cluster.running("web")) == 1
 
 
+@pytest.mark.tier("test")
 def test_operator_fences_a_member():
     cluster = two(levels("board"))
     state = cluster.node("beta").executive.map.text

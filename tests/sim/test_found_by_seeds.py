@@ -7,6 +7,8 @@ from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
 
+pytestmark = pytest.mark.tier("ci")
+
 SEEDS = 1000
 """Each mutation must be detected within this many seeds. The last known detecting seed is tried first."""
 

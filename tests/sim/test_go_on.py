@@ -9,6 +9,8 @@ from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
 from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 
+pytestmark = pytest.mark.tier("ci")
+
 TWO = """
 seed 1
 nodes 1 2
@@ -48,6 +50,7 @@ def writes(at, node, section):
     return "".join(f"{at} {step}\n" for step in steps)
 
 
+@pytest.mark.tier("test")
 def test_returning_node_does_not_override_the_forced_view():
     """The returning node has a higher ring number than the node that was forced to resume."""
     plan = writes(2, 1, "a") + "4 leave 1\n" + writes(6, 2, "b")

@@ -17,6 +17,8 @@ from tests.harness.failover import NAMES, Failover
 from tools.amf import command
 from tools.health import takeover_delay
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"
 PAIRED = WEB.replace("}", " nodes = alpha beta\n}")
@@ -50,6 +52,7 @@ def status(capsys, monkeypatch):
     return run
 
 
+@pytest.mark.tier("test")
 def test_healthy_cluster_looks_the_same_from_every_node(status):
     cluster = started()
     for name in NAMES[:3]:
@@ -62,6 +65,7 @@ def test_healthy_cluster_looks_the_same_from_every_node(status):
     assert json.loads(output).keys() == {"cluster", "state", "nodes", "services", "warnings", "health"}
 
 
+@pytest.mark.tier("test")
 def test_unreachable_virtual_ip_is_a_failure(status):
     cluster = started()
     for name in NAMES[:3]:
@@ -129,6 +133,7 @@ def test_service_that_runs_twice_is_a_failure(status):
     assert status(cluster)[0] == 2
 
 
+@pytest.mark.tier("test")
 def test_cut_off_node_claims_nothing_about_the_others(status):
     cluster = started()
     cluster.pass_time(5)
@@ -176,6 +181,8 @@ def tie_breaker(which):
     return QuorumOptions(tie_breaker=which, configured_tie_breaker=which)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("nodes", "keys", "quorum", "note", "release"),
     [

@@ -9,6 +9,8 @@ from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import parse
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 QUIET = """
 seed {seed}
 nodes 1 2 3
@@ -23,6 +25,7 @@ heal 100
 """
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_single_link_failures_do_not_change_the_ring(seed):
     simulation = Simulation(parse(QUIET.format(seed=seed)), trace=False)
@@ -62,6 +65,8 @@ heal 50
 """
 
 
+@pytest.mark.tier("ci")
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_key_changes_do_not_change_the_ring(seed):
     """Each of the three restarts forms one new full ring; the key changes form none."""
@@ -80,6 +85,7 @@ def test_key_changes_do_not_change_the_ring(seed):
     assert [len(each.opening) for each in keys] == [1, 1, 1]
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(8))
 def test_properties_hold_under_mixed_faults_with_knet(seed):
     plan = make_plan(seed, profile="mixed")

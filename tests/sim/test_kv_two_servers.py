@@ -18,6 +18,8 @@ from tests.conftest import variant
 from tests.harness.config_file import section
 from tests.harness.simulated import Client, Cluster
 
+pytestmark = pytest.mark.tier("ci")
+
 NAMES = ("alpha", "beta", "gamma")
 LEADER = b"/service/shop/leader"
 KEY = section("kv", {"leader_key": LEADER.decode()})
@@ -150,6 +152,7 @@ def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
     assert cluster.predicted.seconds - 2.5 < pause <= cluster.predicted.seconds
 
 
+@pytest.mark.tier("test")
 def test_call_times_out_while_synchronisation_waits_for_the_quorum_device():
     cluster = Servers(*SETUPS["slow-quorum-device"])
     cluster.pause(1)
@@ -166,6 +169,7 @@ def test_two_servers_without_a_fence_wait():
     assert all(isinstance(one.ask(kv.Range(LEADER)), kv.Failure) for one in cluster.clients.values())
 
 
+@pytest.mark.tier("test")
 def test_check_names_the_pause_and_the_timeouts_only_if_the_store_is_configured():
     report = Servers(token=3000).report
     assert "pauses for up to 17.6 s" in report

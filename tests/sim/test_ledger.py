@@ -22,6 +22,8 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 NO_QUORUM = "this node has no quorum; run the command on a node that has"
 
@@ -42,6 +44,7 @@ def power_off(cluster, *names):
         cluster.node(name).power_off()
 
 
+@pytest.mark.tier("test")
 def test_two_survivors_of_three_keep_granting():
     cluster = running()
     power_off(cluster, "alpha")

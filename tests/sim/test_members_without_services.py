@@ -18,6 +18,8 @@ from tests.harness.failover import Failover
 from tests.sim.test_amf_stops import FENCE
 from tests.sim.test_what_still_runs import AGENT, PAIR, PROGRAM, service, started
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def remove_file(cluster, *names):
     for node in map(cluster.node, names):
@@ -65,6 +67,8 @@ def test_voter_and_a_node_with_the_table_cover():
     assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("last", "more"), [("gamma", {"keys": FENCE}), ("beta", PAIR)])
 def test_upgrade_passes_an_old_member_without_a_file_that_never_reports(monkeypatch, last, more):
     cluster = remove_file(Failover(service("web", PROGRAM), **more), last).start()

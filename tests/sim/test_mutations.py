@@ -17,8 +17,13 @@ from tests.sim.mutation_plans import EVENTS_MAX, SEEDS, SHOWS, plans, property_o
 CHECKERS = {property_of(check): check for check in ALL}
 PROMISED = {(check, name) for row in rows() for check in row.checks for name in row.mutations}
 """The checkers and faults that share a row in the table of promises."""
-FIRST = {MUTATIONS[name].caught_by[0]: name for name in reversed(MUTATIONS) if small_plan(name)}
-"""The first fault with a small plan, for each property."""
+SLOW = {"alert-every-node"}
+FIRST = {
+    MUTATIONS[name].caught_by[0]: name
+    for name in reversed(MUTATIONS)
+    if small_plan(name) and name not in SLOW
+}
+"""For each property, the first fault that has a small plan and is detected quickly."""
 
 
 def first_detection(name: str, checkers: Sequence[Checker], expected: Collection[str]) -> str:

@@ -17,6 +17,8 @@ from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.amf import cluster as workload
 
+pytestmark = pytest.mark.tier("ci")
+
 ONE_HOLDER = [checker for checker in ALL if "judge" in checker.__code__.co_names]
 THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"
 STARTED = "0 start 1\n0 start 2\n0 start 3\n"
@@ -115,6 +117,8 @@ def outcome(monkeypatch):
     return perform
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("steps", "edited_at", "nodes"),
     [
@@ -170,6 +174,7 @@ def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(ou
     assert outcome(GROWN, alone, [(4, grow)])
 
 
+@pytest.mark.tier("test")
 def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome):
     announced = []
 

@@ -21,6 +21,8 @@ from aisexec.sim.rehearsal.scenario import Run, Scenario, Setting, perform
 from aisexec.sim.views.picture import svg
 from aisexec.sim.views.trace import trace
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 PAGE = (Path(__file__).parents[2] / "docs" / "operating" / "rehearsing.md").read_text()
 
 NODE = """\

@@ -7,6 +7,8 @@ from aisexec.sim.rehearsal.model import read
 from aisexec.sim.rehearsal.scenario import Scenario, Setting, perform
 from tests.sim.test_rehearsal import cluster
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 AMF = """\
 node_check gateway {
     ping = 192.0.2.254

@@ -9,6 +9,8 @@ from aisexec.sim.cluster.run import Result, run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import Plan, PlanError, Step
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 NODES = (1, 2, 3)
 TOKEN = 1.0
 
@@ -105,6 +107,7 @@ def test_plan_cannot_lengthen_its_timeouts() -> None:
         carried_out(*configured(4.4, 3.0))
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_properties_hold_when_reloading_under_faults(seed: int) -> None:
     result = run(make_plan(seed, profile="reload"))

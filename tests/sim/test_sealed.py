@@ -10,6 +10,8 @@ from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import parse
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 PLAN = """
 seed 1
 nodes 1 2 3
@@ -26,6 +28,7 @@ heal 20
 REPLAYED = "".join(f"{10 + n / 100} replay 200 {n % 3 + 1}\n" for n in range(300))
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(8))
 def test_properties_hold_under_faults_with_authentication(seed):
     """The checksum is off, so corrupted frames reach the nodes."""

@@ -11,6 +11,8 @@ from aisexec.sim.plans.faults import PROFILES, make_plan
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.registry import SERVICES
 
+pytestmark = pytest.mark.tier("ci", after=1)
+
 CHUNK = 5
 MIXED = 30
 OTHERS = 3

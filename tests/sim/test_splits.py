@@ -22,6 +22,8 @@ from aisexec.sim.services.amf import cluster as workload
 from aisexec.sim.services.amf import one_active
 from aisexec.sim.services.lck import exclusion
 
+pytestmark = pytest.mark.tier("ci")
+
 COMMAND = """
 seed 1
 nodes 1 2 3
@@ -241,6 +243,7 @@ def test_majority_keeps_its_own_service_although_it_suspects_the_other_side(monk
     assert [one for one in events if one[0] in ("runs", "ended")] == [("runs", 2)]
 
 
+@pytest.mark.tier("test")
 def test_members_agree_on_a_command_that_precedes_the_term(monkeypatch):
     """Node 1 has only an assumed record of node 2, so the two differ on the protocol level."""
     prepare(monkeypatch, (2, 1))

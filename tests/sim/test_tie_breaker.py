@@ -15,6 +15,8 @@ from aisexec.sim.plans.plan import parse
 from aisexec_ipc.votes import TieBreaker
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 LOWEST = TieBreaker.LOWEST
 
@@ -53,6 +55,8 @@ def test_half_with_the_tie_breaker_of_the_last_majority_takes_over():
     assert cluster.running("web") == ["beta"]
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(("restarted", "other"), [("alpha", "beta"), ("beta", "alpha")])
 def test_half_with_a_restarted_node_waits_until_the_expected_votes_are_lowered(restarted, other):
     cluster = running()

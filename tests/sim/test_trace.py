@@ -195,6 +195,7 @@ def test_log_lines_follow_the_records_of_the_same_instant() -> None:
     assert state_spans(result.history)[1][-1].state == SYNCHRONISING
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", [4, 11])
 def test_real_runs_have_a_repeatable_trace_that_ends_settled(seed: int) -> None:
     result = run(make_plan(seed), trace=True, checkers=())
@@ -206,6 +207,7 @@ def test_real_runs_have_a_repeatable_trace_that_ends_settled(seed: int) -> None:
     assert text == trace(run(make_plan(seed), trace=True, checkers=()))
 
 
+@pytest.mark.tier("ci")
 def test_traces_are_equal_whatever_the_hash_seed(tmp_path: Path) -> None:
     """Nothing may depend on the order of a set; PYTHONHASHSEED changes that of strings and bytes."""
     traces = []

@@ -28,6 +28,8 @@ from tests.sim.test_amf_fencing import three, two
 from tests.sim.test_amf_stops import FENCE, started, where
 from tests.sim.test_fence_levels import ledger, levels
 
+pytestmark = pytest.mark.tier("ci")
+
 SHARED = """
 seed 1
 nodes 1 2
@@ -341,6 +343,7 @@ def test_fenced_node_retries_its_services_only_after_their_delay():
     assert not result.failed, result.what
 
 
+@pytest.mark.tier("test")
 def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     """The service `db` is made a plain agent here, which has no record of its replicas to protect it."""
     monkeypatch.setattr(workload, "REPLICA", replace(workload.REPLICA, standby=False, promotes=False))
@@ -394,6 +397,7 @@ heal 40
 """
 
 
+@pytest.mark.tier("test")
 def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
     def lease_while_the_disk_is_full():
         simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)

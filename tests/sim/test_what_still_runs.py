@@ -14,6 +14,8 @@ from aisexec_ipc.layouts.amf import Operation
 from tests.harness import failover
 from tests.harness.failover import Failover, described
 
+pytestmark = pytest.mark.tier("ci")
+
 AGENT = "agent = ocf:sim:VirtualDomain\n stop = 15s"
 PROGRAM = "run = /usr/bin/vm"
 UNIT = "unit = db.service"
@@ -48,6 +50,8 @@ def recorded_stop(cluster):
     return cluster.node("beta").executive.services[Ledger.id].recorded_stop(1)
 
 
+@pytest.mark.tier("test")
+@pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize(
     ("new", "restarts"),
     [

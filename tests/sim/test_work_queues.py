@@ -10,6 +10,8 @@ from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.msg.deliveries import deliveries
 
+pytestmark = pytest.mark.tier("ci")
+
 UNREAD = """
 seed 1
 nodes 1 2
@@ -41,6 +43,7 @@ heal 12.0
 """
 
 
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_workers_compete_for_jobs_under_faults(seed: int) -> None:
     result = run(make_plan(seed, nodes=3, profile="jobs"))
@@ -55,6 +58,7 @@ def test_work_queue_needs_no_third_aisexec_node(third: str) -> None:
     assert [one.settled_at < 12 for one in deliveries(result.history)] == [True]
 
 
+@pytest.mark.tier("test")
 def test_durable_queue_expires_only_when_it_is_empty() -> None:
     result = run(parse(UNREAD))
     assert not result.failed, result.what
