@@ -76,6 +76,7 @@ def string_literals() -> str:
     return "\n".join(text.replace("\n", " ") for text in found)
 
 
+@pytest.mark.tier("test")
 def test_documented_log_messages_exist() -> None:
     page = "".join((ROOT / "docs/operating" / name).read_text() for name in ("logs.md", "rdma.md"))
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)

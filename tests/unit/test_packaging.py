@@ -16,6 +16,8 @@ import pytest
 
 from libais import linking
 
+pytestmark = pytest.mark.tier("test")
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
