@@ -22,6 +22,8 @@ from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
+pytestmark = pytest.mark.tier("ci")
+
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 NO_QUORUM = "this node has no quorum; run the command on a node that has"
 
@@ -42,6 +44,7 @@ def power_off(cluster, *names):
         cluster.node(name).power_off()
 
 
+@pytest.mark.tier("test")
 def test_two_survivors_of_three_keep_granting():
     cluster = running()
     power_off(cluster, "alpha")

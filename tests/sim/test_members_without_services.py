@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from aisexec.config.types.cluster import NOTHING
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.messages import Use
@@ -12,6 +14,8 @@ from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
 from tests.sim.test_what_still_runs import AGENT, PROGRAM, service, started
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def remove_file(cluster, *names):
