@@ -60,7 +60,8 @@ def _users_of_packages(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("block", CONFIGURATIONS, ids=str)
 def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None:
     text = block.text if kind(block) == "corosync.conf" else ""
-    text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
+    if "without-a-nodelist" not in str(block):
+        text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
     if "ocf:aisexec:dlm" in block.text:
         text += "amf {\nfence: /usr/local/sbin/power-off\n}\n"
     (tmp_path / "corosync.conf").write_text(text)
@@ -68,7 +69,7 @@ def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None
         (tmp_path / "amf.conf").write_text(block.text)
     elif "fence:" in text:
         (tmp_path / "amf.conf").write_text("service web {\n    run = /bin/true\n}\n")
-    on = replace(machine("alpha", addresses_of(text)), read_key=lambda path: bytes(range(256)))
+    on = replace(machine("alpha", addresses_of(text + NODES)), read_key=lambda path: bytes(range(256)))
     assert all_messages(load(str(tmp_path / "corosync.conf"), {}), on) == []
 
 
