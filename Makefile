@@ -48,7 +48,7 @@ TIER ?= test
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
 # Tests with real nodes mostly wait, so there are more workers than cores: see tests/harness/scheduling.py.
-WORKERS ?= 5
+WORKERS ?= 4
 parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
 # $(call tier,NAME,WORKERS) is the command that runs a tier.
 tier = $(bin)/python -m pytest --tier $(1) $(options_$(1)) $(or $(strip $(TESTS)),$(call parallel,$(2)))
