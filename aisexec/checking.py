@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from aisexec.config.drbd import pacemaker_handler
-from aisexec.config.explain import check_report, explain, protection_report, store_report
+from aisexec.config.explain import check_report, explain, protection_report, store_report, takeover_report
 from aisexec.config.load import Loaded, load
 from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
 from aisexec.config.missing import strictly_effective
@@ -29,6 +29,7 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         if starts:
             _log_refusal(loaded, machine)
         elif config is not None:
+            print(takeover_report(loaded, config), end="")
             print(store_report(loaded, config), end="")
             if config.amf.groups:
                 print(protection_report(loaded, config), end="")

@@ -12,9 +12,10 @@ from aisexec.config.store_pause import longest_pause, patroni_timeouts
 from aisexec.config.types.lease_length import SPARE, STOPPING, lease_length, takeover_time
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.totem.ticks import drop_time
-from aisexec_ipc.votes import votes_needed
+from aisexec_ipc.votes import TieBreaker, votes_needed
 
 _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
+_TAKEN_OVER = {"amf": "services", "lck": "locks"}
 
 
 def check_report(loaded: Loaded) -> str:
@@ -41,6 +42,28 @@ def files_in_use(loaded: Loaded) -> str:
     return f"Using {' and '.join(files)}; the default key file is {key_path(loaded.path)}"
 
 
+def takeover_report(loaded: Loaded, config: Effective) -> str:
+    """Return the lines of `aisexec -t` about quorum settings that restrict a takeover, if there are any."""
+    quorum = config.quorum
+    if not quorum.provider or len(config.nodes) == 1:
+        return ""
+    if quorum.proof_needed_by or not config.nodes:
+        cause = f"With {' and '.join(quorum.proof_needed_by)}" if config.nodes else "Without a nodelist"
+        sections = (name for name in _TAKEN_OVER if loaded.values.one(name).value("two_node_takeover") == "yes")
+        by_time = [_TAKEN_OVER[name] for name in sections if quorum.two_node and len(config.nodes) == 2]
+        but = f", except that two_node_takeover frees its {' and '.join(by_time)} by time" if by_time else ""
+        return f"{cause}, every takeover from a lost node needs fencing or 'aisctl node confirm-off'{but}\n"
+    if quorum.configured_tie_breaker is TieBreaker.NONE:
+        return ""
+    winner = next((node for node in config.nodes if node.nodeid == quorum.tie_winner), None)
+    if winner is None:
+        return "Despite auto_tie_breaker, services and locks need more than half of the nodelist's votes\n"
+    return _printable(
+        f"With auto_tie_breaker, {winner.name or f'node {winner.nodeid}'} wins an even split of the nodelist;"
+        " a half without that node runs no services and grants no locks\n"
+    )
+
+
 def protection_report(loaded: Loaded, config: Effective) -> str:
     """Return the lines of `aisexec -t` about the services that only the lease protects, if there are any."""
     lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf)]
@@ -58,7 +81,8 @@ def store_report(loaded: Loaded, config: Effective) -> str:
     head = "When a node is lost, the key-value store pauses"
     pause = longest_pause(loaded.values, config)
     if pause is None:
-        return f"{head} until that node returns or an operator steps in; use fencing or a third vote\n"
+        advice = "use fencing or a third vote" if len(config.nodes) == 2 else "use fencing"
+        return f"{head} until that node returns or an operator steps in; {advice}\n"
     ttl, loop_wait, retry_timeout = patroni_timeouts(pause.of_leader)
     return (
         f"{head} for up to {pause.seconds:.1f} s ({pause.terms})\n"
@@ -221,6 +245,11 @@ def _services(config: Effective) -> list[str]:
         ]
     if not config.nodes:
         return [*lines, "  takeover:  without a nodelist, only after a shutdown, a fence or confirm-off"]
+    if causes := " and ".join(config.quorum.proof_needed_by):
+        lines.append(f"  takeover:  with {causes}, only after a shutdown, a fence or confirm-off")
+        if config.quorum.two_node and len(config.nodes) == 2:
+            lines.append(f"             or, with two_node_takeover, after {takeover_time(lease):.3f} s")
+        return lines
     return [
         *lines,
         f"  takeover:  {takeover_time(lease):.3f} s after a node is lost: its lease lasts token + consensus +"

@@ -43,7 +43,7 @@ def derive_quorum(
         problems.warning(
             section.where_of("two_node"),
             f"two_node is set but there are {len(nodes)} nodes in the nodelist",
-            "remove it: it gives quorum to any one or two nodes that are cut off, so a takeover may need"
+            "remove it: it gives quorum to any one or two nodes that are cut off, so every takeover needs"
             " fencing or confirm-off",
         )
     counted = sum(node.votes for node in nodes)
@@ -51,10 +51,18 @@ def derive_quorum(
     configured_breaker = breaker
     if breaker is not TieBreaker.NONE and counted % 2 and not wait_for_all:
         breaker = _odd_tie_breaker(section, problems)
+    expected = _expected_votes(section, counted, device, tracking)
+    shared_by = {
+        "two_node": two_node,
+        "last_man_standing": section.value("last_man_standing"),
+        "allow_downscale": section.value("allow_downscale"),
+        "master_wins": device is not None and section.one("device").value("master_wins"),
+        f"expected_votes below the nodelist's {counted} votes": expected < counted,
+    }
     return Quorum(
         provider=section.value("provider"),
         votes=local.votes if local is not None else section.value("votes") or 1,
-        expected_votes=_expected_votes(section, counted, device, tracking),
+        expected_votes=expected,
         two_node=two_node,
         wait_for_all=wait_for_all,
         wait_for_all_follows_two_node=follows,
@@ -66,6 +74,8 @@ def derive_quorum(
         allow_downscale=bool(section.value("allow_downscale")),
         expected_votes_tracking=tracking,
         device=device,
+        proof_needed_by=tuple(name for name, is_set in shared_by.items() if is_set),
+        tie_winner=0 if counted % 2 else _tie_winner(configured_breaker, breaker_nodes, nodes),
     )
 
 
@@ -169,6 +179,13 @@ def _tie_breaker(
     if unknown and nodes:
         problems.warning(where, f"auto_tie_breaker_node names nodes that are not in the nodelist: {unknown}")
     return TieBreaker.LIST, chosen
+
+
+def _tie_winner(breaker: TieBreaker, preferred: tuple[int, ...], nodes: list[ResolvedNode]) -> int:
+    """Return the node that the ledger chooses. Unlike votequorum, it chooses among absent nodes, too."""
+    nodeids = sorted(node.nodeid for node in nodes)
+    ranked = {TieBreaker.LOWEST: nodeids, TieBreaker.HIGHEST: nodeids[::-1], TieBreaker.LIST: list(preferred)}
+    return next((nodeid for nodeid in ranked.get(breaker, []) if nodeid in nodeids), 0)
 
 
 def _odd_tie_breaker(section: Values, problems: Problems) -> TieBreaker:

@@ -49,11 +49,16 @@ def longest_pause(root: Values, config: Effective) -> Pause | None:
     if quorum.device is not None:
         seconds = max(seconds, QNETD_WAIT * quorum.device.timeout / 1000) + VOTE_TIME
         terms = f"the longer of {terms} and {QNETD_WAIT:g} x device timeout + {VOTE_TIME:g} s for the vote"
-    elif quorum.two_node and fence_topology(root)[0].is_configured:
-        delay = root.one("amf").value("fence_delay") / 1000
-        seconds, saved = seconds + delay + FENCE_TIME, delay if root.one("kv").value("leader_key") else 0.0
-        terms += f" + fence_delay + an assumed {FENCE_TIME:g} s for the fence device"
-    elif quorum.two_node or len(config.nodes) <= 2:
+    if quorum.proof_needed_by:
+        if not fence_topology(root)[0].is_configured:
+            return None
+        if quorum.two_node and len(config.nodes) == 2:
+            delay = root.one("amf").value("fence_delay") / 1000
+            seconds, saved = seconds + delay, delay if root.one("kv").value("leader_key") else 0.0
+            terms += " + fence_delay"
+        seconds += FENCE_TIME
+        terms += f" + an assumed {FENCE_TIME:g} s for the fence device"
+    elif quorum.device is None and len(config.nodes) <= 2:
         return None
     seconds += RESUME_TIME
     return Pause(seconds, f"{terms} + {RESUME_TIME:g} s to resume", seconds - saved)

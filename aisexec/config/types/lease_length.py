@@ -16,12 +16,6 @@ DRIFT: Final = 0.11
 DRIFT_COVERED: Final = 2.0
 """Seconds of a lease whose drift fits into STOPPING, of which killing a client takes 0.7 s."""
 
-UNCONFIRMED_MAX_MS: Final = 3200
-"""The longest lease that a node uses before other disks have recorded it: that of a token timeout of 1 s.
-
-All nodes must have the same value (the ledger's rule UNCONFIRMED).
-"""
-
 
 def lease_length(token: float, consensus: float) -> float:
     """Return the lease length for Totem's token and consensus timeouts, all in seconds."""

@@ -367,7 +367,7 @@ class Amf(Service):
             case Keep() if message.ring == self.status.ring_seq:
                 updates.retain(self.table, message.instances)
             case Go():
-                self._supervisor.record_holdings()
+                self._supervisor.holdings.record()
                 self._coordinator.on_go(sender, message)
             case EnterPhase():
                 self._coordinator.on_enter_phase(message)
@@ -525,7 +525,7 @@ class Amf(Service):
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._outbox.closed = True
         self.status.ring_seq = ring_id.seq
-        self._supervisor.record_holdings()
+        self._supervisor.holdings.record()
         self._supervisor.holdings.on_new_table()
         self._coordinator.on_new_table()
         self._supervisor.readoption.on_new_ring()

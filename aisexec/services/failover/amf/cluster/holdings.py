@@ -48,11 +48,15 @@ class Holdings:
         """Allow the report to be repeated, in a new ring or after a reload."""
         self._reported = set()
 
-    def report(self) -> None:
-        """Send `Keep` for the held instances that this ring has not heard of."""
+    def report(self, *, is_void: bool) -> None:
+        """Send `Keep` for the held instances that this ring has not heard of.
+
+        If `is_void`, what still runs is no evidence: it may have failed to stop after the lease.
+        """
         status, table = self._status, self._status.table
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
-        if missing := {*assigned, *self._active()} - self._reported - (table.retained or set()):
+        active = () if is_void else self._active()
+        if missing := {*assigned, *active} - self._reported - (table.retained or set()):
             self._reported |= missing
             self._send(Keep(status.ring_seq, tuple(sorted(missing))))
 

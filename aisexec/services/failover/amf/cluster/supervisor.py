@@ -172,17 +172,11 @@ class Supervisor:
         """Keep this node's maintenance, so that a restart of the daemon changes no charter."""
         self._takeover.wants_unleased = self._is_in_maintenance_by_file
 
-    def record_holdings(self) -> None:
-        """Note what this node holds, because the `Go` that has allowed it is about to end."""
-        if not self._must_report_idle:
-            self.holdings.record()
-
     def _report_holdings(self) -> None:
         status = self._status
         is_due = status.synchronised and status.all_report and self._takeover.claim is Claim.OWN
-        is_void = self._must_report_idle or self.service_lease.pause_recovery.is_waiting
-        if is_due and status.participates and not is_void:
-            self.holdings.report()
+        if is_due and status.participates and not self.service_lease.pause_recovery.is_waiting:
+            self.holdings.report(is_void=self._must_report_idle)
 
     @property
     def _is_in_maintenance_by_file(self) -> bool:
@@ -192,7 +186,6 @@ class Supervisor:
     def void_assignments(self, reason: str) -> None:
         """Make this node stop everything and then report that it is idle, for the given reason."""
         self._must_report_idle, self._idle_reason = True, reason
-        self.holdings.forget()
 
     def _on_readoption_refused(self) -> None:
         if self._status.is_ready:  # otherwise the units stop anyway
@@ -201,6 +194,7 @@ class Supervisor:
 
     def _on_lease_expired(self) -> None:
         self.void_assignments("lease expired without quorum")
+        self.holdings.forget()
         now = self._context.now
         if now < self._lease_expired_at + RENEWAL:
             # A ring of one node delivers without the token, which alone renews the lease. Without this delay
