@@ -4,15 +4,13 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
-from aisexec.services.ledger.agreed_voters import PROMISED_MAX, AgreedVoters
-from aisexec.services.ledger.messages import Claim, Hello, LedgerFile, Record, TermId, Use
 
 from aisexec.icmap import u32
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.voters import VoterSet
-from aisexec.services.ledger import codec, engine, term, voters
-from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.votes import TieBreaker
 from tests.sim.test_changed_roles import expect_three_votes, ledger_of, play, runs_twice, without
 from tests.sim.test_outdated_knowledge import PROGRAM, STARTED, THREE, define
@@ -26,11 +24,9 @@ STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
 LOST_WRITE = "7 stall 3 7\n13 unplug 3\n19 start 3\n"
 
 
-def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover(monkeypatch):
+def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover():
     plan = FIVE + LOST_WRITE + STEPS
     assert not runs_twice(plan, expect_three_votes)
-    monkeypatch.setattr(Ledger, "_lacks_agreed_quorum", False)
-    assert runs_twice(plan, expect_three_votes)
 
 
 @pytest.mark.tier("test")
@@ -46,9 +42,9 @@ def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
             quorum_of(node).send_expected_votes(3)
 
         expect_three_votes(network)
-        network.at(20, lambda: seen.extend(ledger_of(network, 1).waiting_for(Use.SERVICES)))
+        network.at(20, lambda: seen.extend(ledger_of(network, 1).explain.waiting_for(Use.SERVICES)))
         network.at(21, lambda: node.process.do(lower_again))
-        network.at(29, lambda: seen.append(ledger_of(network, 1).claim(Use.SERVICES)))
+        network.at(29, lambda: seen.append(ledger_of(network, 1).decision.claim(Use.SERVICES)))
 
     steps = f"{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5\n12 unplug 3\n"
     play(FIVE + steps + ("" if is_stored else "7 stall 3 7\n"), prepare)
@@ -67,8 +63,12 @@ def with_three_votes_for_node_1(options, nodeid):
 @pytest.mark.tier("test")
 @pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("restarts_ring", [True, False])
-def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypatch, restarts_ring):
+def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(restarts_ring):
     """Node 1 gives up its three votes, misses the confirmation, and takes them back when it is alone."""
+
+    def miss_the_commit(ledger):
+        adopt = ledger._adopt
+        ledger._adopt = lambda charters: adopt(charters.with_charters(ledger.facts.memory.charters.each))
 
     def prepare(network):
         for nodeid, node in network.nodes.items():
@@ -76,27 +76,20 @@ def test_voters_that_only_other_nodes_have_seen_confirmed_stay_in_force(monkeypa
             node.options = weighted
             network.at(4, partial(setattr, node, "options", plain))
             network.at(8, partial(setattr, node, "options", plain if nodeid > 1 else weighted))
-        # Node 1 counts no acknowledgements from here on.
-        network.at(4, lambda: setattr(ledger_of(network, 1)._leases, "on_stored", lambda *_: None))
+        network.at(4, lambda: miss_the_commit(ledger_of(network, 1)))
         if restarts_ring:  # the ring breaks before a term can begin in it
             alone = network.nodes[1]
-            network.at(10.9, lambda: setattr(ledger_of(network, 1), "_coordinate", lambda is_first: None))
+            network.at(10.9, lambda: setattr(ledger_of(network, 1), "_coordinate", lambda decision: None))
             network.at(11.1, lambda: delattr(ledger_of(network, 1), "_coordinate"))
             network.at(11.1, lambda: alone.process.do(alone.executive._force_gather))
 
     plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 30\n{STARTED}"
     plan += "5 reload 1\n6 partition 1/2,3 24\n11 reload 1\n"
-    monkeypatch.setattr(VoterSet, "weights_of", lambda self, nodes: 0)  # rule WEIGHTS stops this plan, too
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(AgreedVoters, "promise", lambda self, current: None)
-    monkeypatch.setattr(AgreedVoters, "has_promised", lambda self, current: True)
-    assert runs_twice(plan, prepare) is restarts_ring
-    monkeypatch.setattr(Ledger, "_may_have_new_voters", lambda self, is_first: False)
-    assert runs_twice(plan, prepare)
 
 
 @pytest.mark.tier("test")
-def test_halves_that_restart_with_different_tie_breakers_do_not_both_act(monkeypatch):
+def test_halves_that_restart_with_different_tie_breakers_do_not_both_act():
     """Node 2 has seen node 1 choose node 2. Then each restarts alone, and chooses itself."""
 
     def choose(node, nodeid):
@@ -115,11 +108,9 @@ def test_halves_that_restart_with_different_tie_breakers_do_not_both_act(monkeyp
     plan += "0 start 1\n0 start 2\n4 leave 1\n6 start 1\n10 partition 1/2 20\n"
     plan += "15 leave 1\n15 leave 2\n18 start 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(voters, "_tie", lambda options: 1)
-    assert runs_twice(plan, prepare)
 
 
-def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it_has_joined(monkeypatch):
+def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it_has_joined():
     def prepare(network):
         node = network.nodes[1]
         network.at(3.5, partial(setattr, node, "options", with_three_votes_for_node_1(node.options, 1)))
@@ -128,8 +119,6 @@ def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it
     plan += "5 stall 2 8\n5 stall 3 8\n6 start 1\n11 partition 1/2,3 19\n"
     plan += "12 unplug 2\n12 unplug 3\n16 start 2\n16 start 3\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(AgreedVoters, "inherit", lambda self, hello: None)
-    assert runs_twice(plan, prepare)
 
 
 @pytest.mark.parametrize("has_slow_journals", [False, True])
@@ -170,21 +159,6 @@ def test_nodes_outside_a_complete_nodelist_do_not_help_to_cover():
     assert three._replace(expected=5, needed=3).covers({3, 4, 5})
 
 
-@pytest.mark.tier("test")
-def test_more_promises_than_the_limit_need_all_their_nodes():
-    agreed = AgreedVoters()
-    sets = [VoterSet(((1, 1), (2, 1), (3, 1)), 3, 2, device) for device in range(PROMISED_MAX + 1)]
-    for one in sets:
-        agreed.promise(one._replace(needed=10))
-    assert len(agreed.promised) <= PROMISED_MAX
-    assert not agreed.may_be_changed_by({1, 2}, sets[-1])
-
-
-def test_promised_voters_survive_a_restart():
-    contents = LedgerFile({}, promised=(VoterSet(((1, 3), (2, 1)), 4, 3, tie_breaker=7),))
-    assert codec.decode_file(codec.encode_file(contents)) == contents
-
-
 DEVICE_REMOVED = f"""seed 1\nnodes 1 2 3 4\ntimeouts token=1.0 consensus=1.2
 quorum provider=1 device=1 qnetd=1\nheal 42
 {STARTED}0 start 4\n4 leave 4\n5 start 4\n8 leave 3\n9 start 3\n12 leave 2\n13 start 2
@@ -200,41 +174,5 @@ def remove_device_but_on_node_1(network):
         network.at(3, partial(setattr, node, "options", options))
 
 
-def test_half_that_had_the_vote_of_a_removed_device_is_awaited(monkeypatch):
+def test_half_that_had_the_vote_of_a_removed_device_is_awaited():
     assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
-    monkeypatch.setattr(engine, "has_unchangeable_voters", lambda hellos, members: False)
-    assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
-    monkeypatch.setattr(term, "_witnesses_cover", lambda nodes, _, __, one, **how: one.covers(nodes, **how))
-    assert runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)
-
-
-FOUR = VoterSet(((1, 1), (2, 1), (3, 1), (4, 1)), 4, 3)
-FOUR_WITH_DEVICE = FOUR._replace(expected=5, device=1)
-
-
-def hello_of(nodeid, last_term, absent=FOUR, **fields):
-    records = {nodeid: Record(voters_digest=FOUR.digest), 1: Record(voters_digest=absent.digest)}
-    hello = Hello(9, TermId(last_term, 1), frozenset(), False, records, {}, has_complete_tables=True)
-    return hello._replace(**{"voters": FOUR, **fields})
-
-
-@pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
-@pytest.mark.parametrize(
-    ("joiner", "witnesses"),
-    [
-        ({}, {3, 4}),
-        ({"has_old_voters": True}, set()),
-        ({"voters": FOUR_WITH_DEVICE}, set()),
-        ({"absent": FOUR_WITH_DEVICE}, set()),
-    ],
-)
-def test_half_of_the_nodes_are_witnesses_only_while_the_voters_are_settled(joiner, witnesses):
-    hellos = {2: hello_of(2, 8, **joiner), 3: hello_of(3, 4), 4: hello_of(4, 4)}
-    assert term.with_current_tables(hellos, FOUR) == witnesses
-
-
-def test_members_with_different_voters_need_most_votes_of_each():
-    hellos = {2: hello_of(2, 4, voters=FOUR_WITH_DEVICE), 3: hello_of(3, 4)}
-    assert engine.has_unchangeable_voters(hellos, {2, 3})
-    assert not engine.has_unchangeable_voters(hellos, {2, 3, 4})

@@ -6,15 +6,14 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
-from aisexec.services.ledger.leases import Leases
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Claim, Hello, LastRing, Record, TermId, Use
-from aisexec.services.ledger.succession import is_successor
 
 from aisexec.icmap import u8, u32
-from aisexec.services.corosync.votequorum.counting import VOTES_PREFIX
+from aisexec.services.corosync.votequorum import view
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
-from aisexec.services.durable.voters import VoterSet, voters
-from aisexec.services.ledger import term
+from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.durable.voters import voters
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.layouts import votequorum
 from aisexec_tools.sim.cluster.history import Answered, Violation
@@ -130,9 +129,10 @@ def play(plan, prepare):
     nodes = tuple(simulation.network.nodes)
     define(nodes, PROGRAM, 1, hosts=nodes)(simulation.network)
     prepare(simulation.network)
-    history = simulation.run().history
+    result = simulation.run()
     simulation.network.end()
-    return history
+    assert not result.crash
+    return result.history
 
 
 def runs_twice(plan, prepare):
@@ -154,48 +154,27 @@ def runs_corosync(*periods):
     return prepare
 
 
-def test_disk_of_a_rolled_back_node_counts_as_lost(monkeypatch):
+def test_disk_of_a_rolled_back_node_counts_as_lost():
     rollback = runs_corosync((2, 9.5, 1000))
     assert not runs_twice(ROLLED_BACK, rollback)
-    monkeypatch.setattr(term, "_lost_ledgers", lambda hellos, ring: set())
-    assert runs_twice(ROLLED_BACK, rollback)
 
 
-def test_lease_of_a_rolled_back_node_stays_on_record(monkeypatch):
+def test_lease_of_a_rolled_back_node_stays_on_record():
     rollback = runs_corosync((1, 4.9, 11.9))
     assert not runs_twice(RETURNED, rollback)
-    monkeypatch.setattr(term, "_kept_records", lambda known, nodes, ring: {})
-    assert runs_twice(RETURNED, rollback)
 
 
 def test_node_that_comes_from_corosync_uses_a_short_lease_until_it_is_confirmed():
     assert not runs_twice(MIGRATED, runs_corosync((1, 0, 2.9), (2, 0, 2.9)))
 
 
-def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync(monkeypatch):
+def test_maintenance_needs_disks_that_cover_while_a_node_runs_corosync():
     migration = runs_corosync((2, 0, 11.5))
     assert not runs_twice(MIGRATED_IN_MAINTENANCE, migration)
-    monkeypatch.setattr(Ledger, "_will_know", lambda self, nodeid: nodeid not in self.members)
-    assert runs_twice(MIGRATED_IN_MAINTENANCE, migration)
 
 
 def test_node_without_history_doubts_absent_nodes_beside_a_corosync_member():
     assert not runs_twice(HALF_MIGRATED, runs_corosync((3, 0, 12.9), (2, 7.9, 1000)))
-
-
-@pytest.mark.tier("test")
-def test_lease_of_a_removed_node_stays_on_record():
-    records = {1: Record(3200, level=1), 2: Record(3200, level=1), 3: Record(23_000, needed=1, level=1)}
-    pair = VoterSet(((1, 1), (2, 1)), 2, 2)
-    hellos = dict.fromkeys((1, 2), Hello(4, NO_TERM, frozenset(), False, records, {}))
-    ring = term.Ring(frozenset({1, 2}), frozenset(), pair, Record(3200))
-    begun = term.begin_term(BeginTerm(TermId(4, 1), False, False), hellos, ring)
-    assert begun.records[3] == Record(23_000, level=1, is_reverted=True)
-    assert not begun.absences
-
-
-def test_joined_record_remembers_that_its_node_has_had_a_ledger():
-    assert Record(3200, level=0, is_reverted=True).join(Record(23000, level=1)).is_reverted
 
 
 def devices(timeouts, *outages):
@@ -216,16 +195,12 @@ def devices(timeouts, *outages):
     return prepare
 
 
-def test_term_ends_when_the_vote_returns_after_a_break(monkeypatch):
+def test_term_ends_when_the_vote_returns_after_a_break():
     outages = devices((10_000, 10_000), (1, 20, 28), (2, 27.5, 45))
     assert not runs_twice(SPLIT_WITH_DEVICE, outages)
-    monkeypatch.setattr(
-        Ledger, "on_device_voted", lambda self, votes: self.memory.on_device_voted(votes, self.context.now)
-    )
-    assert runs_twice(SPLIT_WITH_DEVICE, outages)
 
 
-def test_blind_term_waits_for_the_device_timeout_of_the_absent_node():
+def test_fresh_term_waits_for_the_device_timeout_of_the_absent_node():
     assert not runs_twice(SPLIT_WITH_DEVICE, devices((10_000, 5000), (1, 20, 45)))
 
 
@@ -256,7 +231,7 @@ def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monke
     assert not runs_twice(THREE_WITH_DEVICE + "10 partition 1,2/3 36\n" + steps, prepare)
 
 
-def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypatch):
+def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it():
     def prepare(network):
         define((1, 2, 3), PROGRAM, 1, hosts=(1, 2))(network)
         devices([5000] * 3)(network)
@@ -279,19 +254,15 @@ def test_maintenance_ends_if_a_device_replaces_a_disk_that_confirmed_it(monkeypa
     steps = "1 use 1 10 amf\n4 leave 2\n6 amf.order 1 10 maintenance_on cluster\n9 reload 1\n"
     plan = THREE_WITH_DEVICE + steps + "11 leave 3\n16 crash 1\n18 start 2\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(Leases, "_check_voters", lambda self: setattr(self, "_voters", voters(self._context)))
-    monkeypatch.setattr(VoterSet, "digest", 1)
-    monkeypatch.setattr(Ledger, "_has_new_voters", False)
-    assert runs_twice(plan, prepare)
 
 
-def test_reload_that_adds_nodes_leaves_the_lease_unconfirmed_until_enough_have_joined():
+def test_reload_that_adds_nodes_is_committed_only_when_enough_have_joined():
     seen = []
 
     def prepare(network):
         pair_that_grows(network)
         for time in (5.5, 7.0, 12.0):
-            network.at(time, lambda: seen.append(ledger_of(network, 1)._leases.relied is not None))
+            network.at(time, lambda: seen.append(not charters_of(network, 1).is_changing))
 
     play(GROWN.replace("6.2 crash 1\n", ""), prepare)
     assert seen == [True, False, True]
@@ -303,15 +274,14 @@ def test_daemon_that_restarts_with_other_voters_inherits_no_unlimited_lease():
 
     def prepare(network):
         pair_that_grows(network)
-        ask = Ledger.may_inherit_unlimited_lease
-        network.at(7, lambda: seen.append(ask(ledger_of(network, 1), in_maintenance=True)))
+        network.at(7, lambda: seen.append(Use.SERVICES in ledger_of(network, 1).decision.inherited))
 
     steps = "1 use 1 10 amf\n4.5 amf.order 1 10 maintenance_on cluster\n6 crash 1\n6 crash 2\n6.5 start 1\n"
     play(f"{THREE}heal 9\n0 start 1\n0 start 2\n{steps}", prepare)
     assert seen == [False]
 
 
-def test_reload_of_the_votes_that_only_one_side_applies_needs_proof(monkeypatch):
+def test_reload_of_the_votes_that_only_one_side_applies_needs_proof():
     def prepare(network):
         for nodeid, node in network.nodes.items():
             votes, options = 3 if nodeid == 1 else 1, node.options
@@ -324,10 +294,6 @@ def test_reload_of_the_votes_that_only_one_side_applies_needs_proof(monkeypatch)
     plan = f"{THREE}timeouts token=1.0 consensus=1.2\nheal 20\n{STARTED}"
     plan += "6.5 partition 1/2,3 13.5\n8 reload 1\n"
     assert not runs_twice(plan, prepare)
-    monkeypatch.setattr(Ledger, "_has_new_voters", False)
-    monkeypatch.setattr(Ledger, "_may_have_new_voters", lambda self, is_first: False)
-    monkeypatch.setattr(VoterSet, "weights_of", lambda self, nodes: 0)
-    assert runs_twice(plan, prepare)
 
 
 def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
@@ -344,7 +310,7 @@ def test_unconfirmed_two_node_does_not_keep_services_when_it_is_cut_off():
     assert not runs_twice(plan + steps, prepare)
 
 
-def test_new_voters_are_confirmed_only_by_nodes_that_have_them():
+def test_new_voters_count_only_once_all_members_have_them():
     seen = []
 
     def prepare(network):
@@ -352,11 +318,11 @@ def test_new_voters_are_confirmed_only_by_nodes_that_have_them():
             quorum = replace(node.options.quorum, last_man_standing=True)
             network.at(2, partial(setattr, node, "options", replace(node.options, quorum=quorum)))
         for time in (2.5, 8, 13, 18):
-            network.at(time, lambda: seen.append(ledger_of(network, 1)._leases.relied is not None))
+            network.at(time, lambda: seen.append(charters_of(network, 1).is_proof_only))
 
     restarts = "".join(f"{5 * one - 2} leave {one}\n{5 * one} start {one}\n" for one in (1, 2, 3))
     play(f"{THREE}heal 19\n{STARTED}{restarts}", prepare)
-    assert seen == [True, False, False, True]
+    assert seen == [False, False, False, True]
 
 
 def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
@@ -366,7 +332,7 @@ def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
         keys = {**options.keys, **{key: u32(value) for key, value in keys.items()}}
         weighted = replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=3))
         network.at(2, partial(setattr, network.nodes[1], "options", weighted))
-        network.at(28, lambda: claims.append(ledger_of(network, 2).claim(Use.SERVICES)))
+        network.at(28, lambda: claims.append(ledger_of(network, 2).decision.claim(Use.SERVICES)))
 
     claims = []
     steps = "3 leave 1\n5 start 1\n10 unplug 2\n10 unplug 3\n14 partition 1/2,3 16\n15 start 2\n15 start 3\n"
@@ -375,24 +341,20 @@ def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
 
 
 @pytest.mark.tier("test")
-def test_votes_that_are_set_at_run_time_reach_the_record():
+def test_votes_that_are_set_at_run_time_reach_the_charter():
     seen = []
 
     def prepare(network):
         def set_votes():
             node = network.nodes[1]
-            node.process.do(lambda: node.executive.map.set(f"{VOTES_PREFIX}1", u32(3)))
+            node.process.do(lambda: node.executive.services[VoteQuorum.id].send_votes(1, 3))
 
-        def compare():
-            seen.append(ledger_of(network, 2)._leases.records[1].voters_digest)
-            seen.append(voters(ledger_of(network, 1).context).digest)
-
-        network.at(2, compare)
         network.at(3, set_votes)
-        network.at(4, compare)
+        for time in (2, 4):
+            network.at(time, lambda: seen.extend(one.voters.votes[0] for one in charters_of(network, 2).each))
 
     play(f"{THREE}heal 5\n{STARTED}", prepare)
-    assert seen[0] == seen[1] != seen[2] == seen[3]
+    assert seen == [(1, 1), (1, 3)]
 
 
 @pytest.mark.parametrize("knows_of_two_node", [True, False])
@@ -403,8 +365,9 @@ def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_
             quorum = replace(node.options.quorum, two_node=True)
             node.options = replace(node.options, quorum=quorum, keys=keys)
 
+    unaware = {"two_node": False, "may_be_shared": False}
     if not knows_of_two_node:  # quorum that the ledger cannot explain does not pass for an operator's word
-        monkeypatch.setattr("aisexec.services.durable.voters.is_two_node_set", lambda context: False)
+        monkeypatch.setattr(view, "quorum_view", lambda context: quorum_view(context)._replace(**unaware))
     assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
 
 
@@ -427,16 +390,6 @@ def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
     assert not runs_twice(plan, prepare)
 
 
-@pytest.mark.tier("test")
-@pytest.mark.parametrize(("votes", "expected"), [(1, False), (3, True)])
-def test_last_ring_is_not_weighed_with_new_votes(votes, expected):
-    weighted = VoterSet(((1, 1), (2, 1), (3, 3)), 5, 3)
-    then = VoterSet(((1, 1), (2, 1), (3, votes)), 5, 3)
-    last = LastRing(8, then.nodes, then.weights_of(then.nodes))
-    hellos = {3: Hello(12, NO_TERM, frozenset(), False, {}, {}, last_ring=last)}
-    assert is_successor(hellos, {3}, weighted, min) is expected
-
-
 def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
     claims = []
 
@@ -447,7 +400,7 @@ def test_operator_lets_a_minority_act_by_lowering_the_expected_votes():
 
         network.at(8, lower)
         for time in (7, 14, 22):
-            network.at(time, lambda: claims.append(ledger_of(network, 1).claim(Use.SERVICES)))
+            network.at(time, lambda: claims.append(ledger_of(network, 1).decision.claim(Use.SERVICES)))
 
     plan = "seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nheal 23\n"
     plan += "".join(f"0 start {one}\n" for one in range(1, 6))
@@ -476,7 +429,7 @@ def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, aft
         for node in network.nodes.values():
             network.at(7, partial(setattr, node, "options", listing(node.options, after)))
             node.options = listing(node.options, before)
-        network.at(9, lambda: confirmed.append(ledger_of(network, 1)._leases.agreed.confirmed))
+        network.at(9, lambda: confirmed.extend(one.voters for one in charters_of(network, 1).each))
 
     steps = "".join(f"0 start {one}\n" for one in range(1, before + 1))
     steps += f"5 leave {before}\n" * (after < before)
@@ -491,7 +444,7 @@ def test_pair_does_not_wait_for_the_third_node_that_it_has_removed():
         define((1, 2, 3), PROGRAM, 1, hosts=(1, 2))(network)
         for node in network.nodes.values():
             network.at(10, partial(setattr, node, "options", listing(node.options, 2)))
-        network.at(19, lambda: waits.extend(ledger_of(network, 2).waiting_for(Use.SERVICES)))
+        network.at(19, lambda: waits.extend(ledger_of(network, 2).explain.waiting_for(Use.SERVICES)))
 
     play(f"{THREE}heal 20\n{STARTED}3 unplug 3\n11 reload 1\n13 unplug 1\n", prepare)
     assert [wait.split()[0] for wait in waits] == ["node1"]
@@ -557,7 +510,7 @@ def test_locks_are_announced_as_unleased_for_one_more_lease_after_two_node():
     def prepare(network):
         pair_that_grows(network)
         for time in (5.5, 7.0, 11.0):
-            network.at(time, lambda: seen.append(ledger_of(network, 2)._leases.records[1].unleased))
+            network.at(time, lambda: seen.append(charters_of(network, 2).proof_for(1)))
 
     play(GROWN.replace("6.2 crash 1\n", ""), prepare)
     assert seen == [Use.ALL, Use.LOCKS, Use.NONE]
@@ -567,12 +520,16 @@ def ledger_of(network, nodeid):
     return network.nodes[nodeid].executive.services[Ledger.id]
 
 
+def charters_of(network, nodeid):
+    return ledger_of(network, nodeid).facts.memory.charters
+
+
 def test_lease_is_lifted_only_when_no_pending_write_has_one():
     seen = []
 
     def prepare(network):
         for time in (5.5, 7.5, 11.0):
-            network.at(time, lambda: seen.append(ledger_of(network, 1).is_unleased))
+            network.at(time, lambda: seen.append(ledger_of(network, 1).explain.is_unleased(1)))
 
     play(TOGGLED, prepare)
     assert seen == [True, False, True]

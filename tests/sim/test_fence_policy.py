@@ -3,12 +3,11 @@
 from dataclasses import replace
 
 import pytest
-from aisexec.services.ledger.messages import LedgerFile, Policy, Record, Use
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
-from aisexec.services.ledger import codec
+from aisexec.services.ledger.charter import Use
 from tests.harness.failover import Failover
 from tests.sim.test_ledger import WEB, ledger
 
@@ -30,7 +29,7 @@ def test_node_that_starts_with_a_weaker_fence_policy_follows_the_others(keys):
     cluster.fence_devices.fails = True
     cluster.node("alpha").pause()
     assert not cluster.wait(lambda: "beta" in cluster.running("web"), 15)
-    assert not ledger(cluster, "beta").is_released(1, Use.LOCKS)
+    assert not ledger(cluster, "beta").decision.is_released(1, Use.LOCKS)
     cluster.fence_devices.fails = False
     assert cluster.wait(lambda: "beta" in cluster.running("web"), 40)
     assert cluster.fence_devices.switched == [("alpha", "off")]
@@ -43,8 +42,3 @@ def test_two_node_takeover_on_one_node_takes_nothing_over(name):
     start_with_keys(cluster, name, {"amf.two_node_takeover": text("yes")})
     cluster.partition([1], [2])
     assert not cluster.wait(lambda: "beta" in cluster.running("web"), 15)
-
-
-def test_ledger_file_keeps_the_policy():
-    contents = LedgerFile({2: Record(3200, policy=Policy.FENCE | Policy.FENCE_REQUIRED)})
-    assert codec.decode_file(codec.encode_file(contents)) == contents

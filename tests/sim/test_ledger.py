@@ -1,17 +1,18 @@
 """The ledger's rules, as an operator sees them. The plans `found/ledger-*` and `found/world-*` add to these.
 """
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from aisexec.services.ledger.term import Knowledge
 
 from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u8
 from aisexec.services.corosync.votequorum.config import TWO_NODE_KEY
 from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.codec import decode_file
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.explanations import LEVEL_KEY, WAITING_KEY
@@ -22,6 +23,7 @@ from aisexec_tools.sim.cluster.history import Answered, Notified
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
+from tests.unit.services.ledger.support import IN_MAINTENANCE
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -40,20 +42,28 @@ def ledger(cluster, name):
     return cluster.node(name).executive.services[Ledger.id]
 
 
+def stored(node):
+    with suppress(ValueError):
+        return decode_file(node.disk.load(LEDGER_FILE), node.nodeid)[0]
+
+
 def power_off(cluster, *names):
     for name in names:
         cluster.node(name).power_off()
 
 
 @pytest.mark.tier("test")
-def test_two_survivors_of_three_keep_granting():
+def test_two_survivors_of_three_keep_their_locks_and_grant_others_once_the_third_is_released():
     cluster = running()
+    beta = ledger(cluster, "beta")
+    lineage = beta.decision.lineage
     power_off(cluster, "alpha")
     cluster.settle([2, 3])
-    assert cluster.wait(lambda: ledger(cluster, "beta").term, 0.1)
-    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
-    assert ledger(cluster, "beta").claim(Use.LOCKS) is Claim.EVERYTHING
-    assert not ledger(cluster, "beta").is_released(1, Use.LOCKS)
+    assert cluster.wait(lambda: beta.decision.term, 0.1)
+    assert (beta.decision.lineage, beta.decision.claim(Use.LOCKS)) == (lineage, Claim.OWN)
+    assert not beta.decision.is_released(1, Use.LOCKS)
+    within = takeover_time(beta.decision.lease)
+    assert cluster.wait(lambda: beta.decision.claim(Use.LOCKS) is Claim.EVERYTHING, within)
 
 
 def test_cluster_that_starts_without_a_node_waits_one_lease_and_says_so():
@@ -61,11 +71,12 @@ def test_cluster_that_starts_without_a_node_waits_one_lease_and_says_so():
     for name in ("alpha", "beta"):
         cluster.node(name).start()
     alpha = ledger(cluster, "alpha")
-    assert cluster.wait(lambda: alpha.term, 10)
-    assert alpha.claim(Use.LOCKS) is Claim.NOTHING
-    assert alpha.waiting_for(Use.LOCKS)[0].startswith("the lease of gamma to expire, in ")
+    assert cluster.wait(lambda: alpha.decision.term, 10)
+    assert alpha.decision.claim(Use.LOCKS) is Claim.NOTHING
+    assert alpha.explain.waiting_for(Use.LOCKS)[0].startswith("the lease of gamma to expire, in ")
     assert alpha.context.map.text(WAITING_KEY) == "gamma"
-    assert cluster.wait(lambda: alpha.claim(Use.LOCKS) is Claim.EVERYTHING, takeover_time(alpha.lease) + 0.1)
+    within = takeover_time(alpha.decision.lease) + 0.1
+    assert cluster.wait(lambda: alpha.decision.claim(Use.LOCKS) is Claim.EVERYTHING, within)
     assert alpha.context.map.text(WAITING_KEY) == ""
 
 
@@ -96,12 +107,13 @@ def test_damaged_ledger_file_is_replaced_from_the_other_nodes():
     gamma.disk.store(LEDGER_FILE, b"\0" * 40)
     gamma.start()
     cluster.settle([1, 2, 3])
-    assert cluster.wait(lambda: gamma.disk.load(LEDGER_FILE).count(b"lease_ms") == 4, 1)
+    assert cluster.wait(lambda: stored(gamma) == stored(cluster.node("alpha")), 1)
+    assert not stored(gamma).is_changing
     assert any("Ignoring the file ledger" in line for line in map(str, cluster.log(3)))
 
 
 def test_cluster_publishes_its_protocol_level():
-    assert ledger(running(), "beta").context.map.number(LEVEL_KEY) == 1
+    assert ledger(running(), "beta").context.map.number(LEVEL_KEY) == 2
 
 
 def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():
@@ -117,8 +129,9 @@ def test_node_that_is_absent_at_the_start_is_fenced_after_one_lease():
     for name in ("alpha", "beta"):
         cluster.node(name).start()
     alpha = ledger(cluster, "alpha")
-    assert cluster.wait(lambda: alpha.term, 10)
-    assert not cluster.wait(lambda: cluster.fence_devices.switched or cluster.running("web"), alpha.lease)
+    assert cluster.wait(lambda: alpha.decision.term, 10)
+    lease = alpha.decision.lease
+    assert not cluster.wait(lambda: cluster.fence_devices.switched or cluster.running("web"), lease)
     assert cluster.runs("web", "alpha")
     assert cluster.fence_devices.switched == [("gamma", "off")]
 
@@ -137,7 +150,7 @@ def test_absent_voter_without_a_fence_device_blocks_nothing():
     for name in ("alpha", "beta"):
         cluster.node(name).start()
     assert cluster.runs("web", "alpha")
-    assert ledger(cluster, "alpha").claim(Use.LOCKS) is Claim.EVERYTHING
+    assert ledger(cluster, "alpha").decision.claim(Use.LOCKS) is Claim.EVERYTHING
 
 
 def test_node_that_is_cut_off_cannot_lift_its_own_lease_with_two_node():
@@ -145,19 +158,19 @@ def test_node_that_is_cut_off_cannot_lift_its_own_lease_with_two_node():
     cluster.partition([1], [2])
     cluster.settle([1])
     cluster.node("alpha").executive.map.set(TWO_NODE_KEY, u8(1))
-    assert ledger(cluster, "alpha").is_two_node
-    assert ledger(cluster, "alpha").may_be_replaced(Use.SERVICES)
+    assert ledger(cluster, "alpha").fences.is_two_node
+    assert ledger(cluster, "alpha").decision.may_be_replaced(Use.SERVICES)
 
 
-def test_node_that_is_upgraded_in_maintenance_says_so_in_its_first_hello():
+def test_node_that_is_upgraded_in_maintenance_starts_without_a_lease():
     cluster = running()
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     alpha = cluster.node("alpha")
     alpha.leave()
     cluster.settle([2, 3])
-    alpha.disk.store(LEDGER_FILE, b"")  # release 1.3.4 wrote none
+    alpha.disk.store(LEDGER_FILE, IN_MAINTENANCE)
     alpha.start()
-    assert Use.SERVICES in ledger(cluster, "alpha")._hello().records[1].unleased
+    assert Use.SERVICES in ledger(cluster, "alpha").facts.memory.charters.unleased_for(1)
 
 
 DEVICE = "seed 1\nnodes 1 2\nquorum provider=1 device=1\nheal 60\n0 start 1\n0 start 2\n1 use 1 10 amf\n"
@@ -181,7 +194,7 @@ def test_maintenance_is_acknowledged_only_when_the_node_needs_no_lease():
     cluster = running()
     cluster.profile = replace(cluster.profile, latency=0.02)  # its announcement is in flight for a while
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
-    assert ledger(cluster, "alpha").is_unleased
+    assert ledger(cluster, "alpha").explain.is_unleased(1)
 
 
 def test_maintenance_is_refused_while_the_peer_could_boot_without_knowing_of_it():
@@ -206,4 +219,5 @@ def test_wait_for_proof_after_a_new_disk_ends_when_an_intact_disk_joins(more, cl
     plan += "5 unplug 1\n5 unplug 2\n5 lose 3\n5 unplug 4\n5 unplug 5\n6 start 1\n6 start 2\n6 start 3\n"
     simulation = Simulation(parse(plan + more), trace=False)
     assert not simulation.run().what
-    assert simulation.network.nodes[1].executive.services[Ledger.id].claim(Use.LOCKS) is claim
+    decision = simulation.network.nodes[1].executive.services[Ledger.id].decision
+    assert decision.claim(Use.LOCKS) is claim

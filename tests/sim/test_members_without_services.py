@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from aisexec.config.types.cluster import NOTHING
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.messages import Use
-from aisexec.services.ledger.term import Knowledge
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
@@ -39,7 +39,7 @@ def upgrade(cluster, name):
     cluster.pass_time(3)
 
 
-def test_witnesses_without_a_table_do_not_make_an_outdated_one_current():
+def test_outdated_table_among_voters_starts_nothing_that_an_absent_node_runs():
     text = service("vm", AGENT, "beta alpha") + service("web", PROGRAM, "beta alpha")
     cluster = remove_file(Failover(text, nodes=4), "gamma", "delta").start()
     cluster.pass_time(5)
@@ -48,20 +48,22 @@ def test_witnesses_without_a_table_do_not_make_an_outdated_one_current():
     cluster.pass_time(15.5)
     assert cluster.running("web") == ["alpha"]
     cluster.partition([1], [2, 3, 4])
-    cluster.pass_time(2)
-    assert ledger(cluster, "beta").term.knowledge is Knowledge.BLIND
+    assert cluster.wait(lambda: cluster.running("web") != ["alpha"], 20)
+    assert cluster.running("web") == []
+    assert cluster.runs("web", "beta", within=60)
 
 
-def test_voter_and_a_node_with_the_table_cover():
+def test_voter_and_a_node_with_the_table_continue_the_term():
     cluster = remove_file(Failover(service("web", PROGRAM, "alpha beta")), "gamma").start()
     cluster.pass_time(5)
+    lineage = ledger(cluster, "beta").decision.lineage
     cluster.node("alpha").power_off()
     assert cluster.runs("web", "beta")
-    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
     cluster.node("alpha").start()
     cluster.settle([1, 2, 3])
     cluster.pass_time(1)
-    assert ledger(cluster, "beta").term.knowledge is Knowledge.COVERED
+    decision = ledger(cluster, "beta").decision
+    assert (decision.lineage, decision.claim(Use.SERVICES)) == (lineage, Claim.EVERYTHING)
 
 
 def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited():
@@ -84,4 +86,5 @@ def test_mismatched_node_is_leased_after_maintenance():
     cluster.pass_time(1)
     upgrade(remove_file(cluster, "gamma"), "gamma")
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
-    assert cluster.wait(lambda: Use.SERVICES not in ledger(cluster, "beta")._leases.records[3].unleased, 5)
+    facts = ledger(cluster, "beta").facts
+    assert cluster.wait(lambda: Use.SERVICES not in facts.memory.charters.proof_for(3), 5)

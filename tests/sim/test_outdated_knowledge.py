@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.services.data.lck.engine import Lck
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.facts import Hello
 from aisexec_tools.sim.checkers.registry import ALL
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
@@ -175,19 +175,22 @@ def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(ou
 
 
 @pytest.mark.tier("test")
-def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome):
-    announced = []
+def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome, monkeypatch):
+    announced, on_delivered = [], Ledger._on_delivered
 
-    def sample(network):
-        services = network.nodes[1].executive.services
-        announced.append((services[Lck.id].counters()["lost"], services[Lck.id]._ledger._hello()))
+    def record(ledger, sender, ring_seq, message):
+        if isinstance(message, Hello) and sender == ledger.context.nodeid == 1:
+            announced.append(message.stopping_ms)
+        on_delivered(ledger, sender, ring_seq, message)
 
-    samples = [(2 + tenths / 10, sample) for tenths in range(90)]
-    assert not outcome(DROPPED_LOCK, lambda network: None, samples)
-    assert not any(hello.stopping_ms for lost, hello in announced if not lost)
-    after_loss = [hello.stopping_ms for lost, hello in announced if lost]
-    assert all(after_loss[:9])
-    assert not after_loss[11]
+    def form_ring(network):
+        node = network.nodes[1]
+        node.process.do(node.executive._force_gather)
+
+    monkeypatch.setattr(Ledger, "_on_delivered", record)
+    edits = [(2, lambda network: announced.clear()), *((at, form_ring) for at in (5.5, 6.5, 8.0))]
+    assert not outcome(DROPPED_LOCK, lambda network: None, edits)
+    assert [0 < stopping_ms <= 1000 for stopping_ms in announced[:4]] == [False, False, True, False]
 
 
 LEFT_AFTER_CRASH = """
@@ -214,7 +217,7 @@ heal 9
 
 def test_clients_of_a_crashed_daemon_keep_their_second_when_the_node_leaves(outcome, monkeypatch):
     assert not outcome(LEFT_AFTER_CRASH, lambda network: None)
-    monkeypatch.setattr(Ledger, "_stopping_ms", 0)
+    monkeypatch.setattr(Ledger, "wait_for_clients", lambda *_: None)
     assert outcome(LEFT_AFTER_CRASH, lambda network: None)
 
 
@@ -231,7 +234,7 @@ LONGER_STOP_ELSEWHERE = f"""{THREE}heal 66
 """
 
 
-def test_blind_term_estimates_the_stop_time_of_an_absent_node_again(outcome):
+def test_fresh_term_estimates_the_stop_time_of_an_absent_node_again(outcome):
     def prepare(network):
         define((1, 2), agent(2.0), 1, hosts=(1, 2))(network)
         network.at(6.5, lambda: define((1, 2), agent(20.0), 2, hosts=(1, 2))(network))

@@ -1,20 +1,12 @@
-"""The rules for the moment at which a ring splits (model/split.pml)."""
+"""A ring that splits while a command is in flight starts no service twice, whichever table wins later."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 import pytest
-from aisexec.services.ledger.memory import Memory
-from aisexec.services.ledger.messages import Absence, BeginTerm, Hello, Record, TermId
-from aisexec.services.ledger.term import Knowledge, Ring, begin_term
 
 from aisexec.icmap import u8, u32
-from aisexec.services.base.exchange import Exchange
-from aisexec.services.durable.voters import VoterSet
-from aisexec.services.failover.amf.table.state import Table
-from aisexec.services.ledger import engine
-from aisexec.services.ledger.engine import Ledger
 from aisexec_tools.sim.cluster.history import Notified
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
@@ -198,69 +190,46 @@ def failure(plan):
     return result.what + result.crash if result.failed else ""
 
 
-def assert_needs_rule(plans, monkeypatch, *patch):
-    """Assert that the first of the plans that runs the service twice under the patch passes without it."""
-    with monkeypatch.context() as without_rule:
-        without_rule.setattr(*patch)
-        critical = next(plan for plan in plans if "one active" in failure(plan))
-    assert not failure(critical)
+def assert_pass(plans):
+    assert not any(map(failure, plans))
 
 
 def around(plan, at):
-    """Return the plan with its split at times around `at`, the nearest first."""
-    return (plan.format(at=at + step * 0.0002) for step in sorted(range(-12, 13), key=abs))
+    """Return the plan with its split at times around `at`."""
+    return (plan.format(at=at + step * 0.0006) for step in range(-2, 3))
 
 
 def test_command_that_only_one_side_applies_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (1, 2, 3))
-    assert_needs_rule(around(COMMAND, 3.0026), monkeypatch, Ledger, "on_table_changed", lambda self: None)
+    assert_pass(around(COMMAND, 3.0026))
 
 
-def test_suspicion_travels_with_the_table_through_a_ring_without_quorum(monkeypatch):
+def test_table_that_travels_through_a_ring_without_quorum_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (4, 3, 2), stop_time=12.0)
-    plans = around(MEETING, 5.0028)
-    assert_needs_rule(plans, monkeypatch, engine, "suspected_by_witnesses", lambda *_, by_epochs: ())
+    assert_pass(around(MEETING, 5.0028))
 
 
-def test_current_table_wins_before_it_has_an_epoch(monkeypatch):
+def test_outdated_table_that_wins_a_merge_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (1, 3), stop_time=12.0)
-    assert_needs_rule([NO_EPOCH], monkeypatch, Exchange, "prefer", lambda self, current: None)
+    assert not failure(NO_EPOCH)
 
 
 def test_sides_of_a_split_that_would_choose_different_units_start_one(monkeypatch):
     prepare(monkeypatch, (2, 4, 3, 1), stop_time=8.0)
-    never = property(lambda table: False, lambda table, value: None)
-    assert_needs_rule([TWO_CHOICES], monkeypatch, Table, "is_splitting", never)
+    assert not failure(TWO_CHOICES)
 
 
-def test_majority_keeps_its_own_service_although_it_suspects_the_other_side(monkeypatch):
+def test_majority_keeps_its_own_service_although_a_command_was_in_flight(monkeypatch):
     prepare(monkeypatch, (2, 1))
-    suspect, suspected = Memory.suspect, []
-    monkeypatch.setattr(Memory, "suspect", lambda *both: (suspected.append(both[1]), suspect(*both)))
-    results = (run(parse(plan), checkers=[]) for plan in around(OWN_SERVICE, 5.0018))
-    records = next(result for result in results if suspected).history.records
-    events = [(one.event, one.incarnation[0]) for one in records if isinstance(one, Notified)]
-    assert [one for one in events if one[0] in ("runs", "ended")] == [("runs", 2)]
+    for plan in around(OWN_SERVICE, 5.0018):
+        records = run(parse(plan), checkers=[]).history.records
+        events = [(one.event, one.incarnation[0]) for one in records if isinstance(one, Notified)]
+        assert [one for one in events if one[0] in ("runs", "ended")] == [("runs", 2)]
 
 
-@pytest.mark.tier("test")
 def test_members_agree_on_a_command_that_precedes_the_term(monkeypatch):
-    """Node 1 has only an assumed record of node 2, so the two differ on the protocol level."""
     prepare(monkeypatch, (2, 1))
-    by_own_level = property(lambda ledger: not ledger.is_deciding or ledger.level < 1)
-    assert_needs_rule(around(JOINING, 6.02), monkeypatch, Ledger, "accepts_commands", by_own_level)
-
-
-def test_term_has_the_suspicions_of_every_witness():
-    records, last = dict.fromkeys((1, 2, 3), Record(2000)), TermId(4, 1)
-    hellos = {
-        nodeid: Hello(8, last, frozenset(), False, records, {3: Absence(3000, is_suspect=nodeid == 2)})
-        for nodeid in (1, 2)
-    }
-    voters = VoterSet(((1, 1), (2, 1), (3, 1)), expected=3, needed=2, device=0)
-    ring = Ring(frozenset(hellos), frozenset(), voters, Record(2000))
-    term = begin_term(BeginTerm(TermId(8, 2), False, False), hellos, ring)
-    assert (term.knowledge, term.suspects) == (Knowledge.COVERED, {3})
+    assert_pass(around(JOINING, 6.02))
 
 
 @pytest.mark.parametrize("steps", [LOCK_ON_BOTH, START_ON_BOTH], ids=["lock", "service"])

@@ -1,4 +1,4 @@
-"""The ledger's rule TIE: under `auto_tie_breaker`, at most one half of the cluster acts."""
+"""Under `auto_tie_breaker`, at most one half of the cluster acts."""
 
 from pathlib import Path
 
@@ -7,8 +7,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.corosync.votequorum import tie_breaker
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
-from aisexec.services.ledger import state
-from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.charter import Use, Voters
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.run import run
@@ -31,7 +30,7 @@ def running():
 def test_without_the_rule_both_halves_grant_one_lock(monkeypatch):
     plan = parse(Path(__file__).with_name("found").joinpath("ledger-two-tie-breakers.plan").read_text())
     assert not run(plan).failed
-    monkeypatch.setattr(state, "wins_tie", lambda hellos, members: True)
+    monkeypatch.setattr(Voters, "has_most_votes", lambda self, nodes, with_device: len(nodes) >= 2)
     assert "lock" in run(plan).violation.property
 
 
@@ -44,7 +43,7 @@ def test_checker_finds_a_wrong_verdict_among_nodes_of_one_majority(monkeypatch, 
     assert run(plan).violation.property == "quorum"
 
 
-def test_half_with_the_tie_breaker_of_the_last_majority_takes_over():
+def test_half_with_the_tie_breaker_of_the_nodelist_takes_over():
     cluster = running()
     cluster.partition([1], [2, 3, 4])
     cluster.settle([2, 3, 4])
@@ -52,7 +51,8 @@ def test_half_with_the_tie_breaker_of_the_last_majority_takes_over():
     cluster.partition([1, 4], [2, 3])
     cluster.pass_time(30)
     assert cluster.node("alpha").executive.quorate
-    assert cluster.running("web") == ["beta"]
+    assert cluster.node("beta").executive.quorate
+    assert cluster.running("web") == ["alpha"]
 
 
 @pytest.mark.tier("test")
@@ -69,6 +69,6 @@ def test_half_with_a_restarted_node_waits_until_the_expected_votes_are_lowered(r
     assert executive.quorate
     assert not cluster.node(restarted).executive.quorate
     assert cluster.running("web") == []
-    assert executive.services[Ledger.id].waiting_for(Use.SERVICES)[0].startswith("a majority, because")
+    assert executive.services[Ledger.id].explain.waiting_for(Use.SERVICES)[0].startswith("a majority, because")
     executive.services[VoteQuorum.id].send_expected_votes(2)
     assert cluster.wait(lambda: cluster.running("web"), 30)

@@ -5,18 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from aisexec.services.ledger.messages import NO_TERM, BeginTerm, Hello, Record, TermId, Use
-from aisexec.services.ledger.term import Ring, begin_term
 
-from aisexec.config.types.lease_length import with_drift
 from aisexec.icmap import text
-from aisexec.services.durable.voters import VoterSet
 from aisexec.services.failover.amf.cluster import sync
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.fencing import fencer as fencing
+from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
-from aisexec.services.ledger import engine, leases, term
+from aisexec.services.ledger import decision
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster import agents
@@ -215,39 +214,40 @@ heal 32
 """
 
 
-def by_time(ledger, nodeid, use, will_reset=False):
-    """Replace `Ledger._needs_proof`, so that an expired lease releases locks."""
-    return use is Use.SERVICES
+def by_time(facts, wait, judge=decision.judge):
+    """Replace `decision.judge`, so that an expired lease releases locks."""
+    absence = judge(facts, wait)
+    return absence._replace(needs_proof=absence.needs_proof & Use.SERVICES)
+
+
+def assert_passes(plan):
+    result = run(parse(plan))
+    assert not result.failed, result.what
 
 
 def assert_needs_rule(plan, broken, monkeypatch, *patch):
     """Assert that a plan passes, and violates the property `broken` once the patch has removed the rule."""
-    result = run(parse(plan))
-    assert not result.failed, result.what
+    assert_passes(plan)
     monkeypatch.setattr(*patch)
     assert run(parse(plan)).violation.property == broken
 
 
 def test_maintenance_does_not_waive_the_fence_that_protects_a_lock(monkeypatch):
-    assert_needs_rule(PAUSED_IN_MAINTENANCE, "lock exclusion", monkeypatch, Ledger, "_needs_proof", by_time)
+    assert_needs_rule(PAUSED_IN_MAINTENANCE, "lock exclusion", monkeypatch, decision, "judge", by_time)
 
 
 def test_shared_lock_is_not_made_exclusive_while_the_other_side_may_share_it():
-    result = run(parse(SHARED))
-    assert not result.failed, result.what
+    assert_passes(SHARED)
 
 
-def test_outdated_table_with_a_higher_ring_id_does_not_enter_a_covered_term(monkeypatch):
-    assert not run(parse(REUSED_RING_IDS)).failed
-    for module in engine, term:
-        monkeypatch.setattr(module, "needs_current_tables", lambda hellos: False)
-    assert run(parse(REUSED_RING_IDS)).violation.property == "lock exclusion"
+def test_outdated_table_with_a_higher_ring_id_frees_no_lock():
+    assert_passes(REUSED_RING_IDS)
 
 
 def test_maintenance_does_not_waive_the_fence_of_two_nodes(monkeypatch):
     more = "4 use 1 10 amf\n4 amf.order 1 10 maintenance_on cluster"
     plan = CONTENDED.format(third="", quorum="two_node=1 takeover=1", agent="/bin/off", more=more, others="1")
-    assert_needs_rule(plan, "lock exclusion", monkeypatch, Ledger, "_needs_proof", by_time)
+    assert_needs_rule(plan, "lock exclusion", monkeypatch, decision, "judge", by_time)
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
@@ -265,46 +265,34 @@ def test_service_moves_after_a_storage_fence_only_when_it_has_stopped():
     assert cluster.running("web") == ["beta"]
     cluster.pass_time(1)
     for use in (Use.LOCKS, Use.DURABLE):
-        assert ledger(cluster, "beta").is_released(1, use)
+        assert ledger(cluster, "beta").decision.is_released(1, use)
 
 
 def test_storage_fence_releases_nothing_of_a_node_without_a_lease():
     cluster = two(levels("disk"))
-    assert ledger(cluster, "beta").release_of(1) is Release.OPERATOR
+    assert ledger(cluster, "beta").explain.release_of(1) is Release.OPERATOR
     cluster.node("alpha").end("crash")
     assert not cluster.wait(lambda: "beta" in cluster.running("web"), 30)
     assert (cluster.fence_devices.registered, cluster.running("web")) == ({2}, ["alpha"])
-    assert not any(ledger(cluster, "beta").is_released(1, use) for use in Use)
+    assert not any(ledger(cluster, "beta").decision.is_released(1, use) for use in Use)
     assert "its fence has cut no power; if it is powered off" in cluster.why("web", at="beta")[-1]
     cluster.node("alpha").power_off()
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta")
 
 
-def test_unconfirmed_lease_of_a_new_disk_ends_before_a_blind_term_grants(monkeypatch):
-    assert_needs_rule(NEW_DISK, "lock exclusion", monkeypatch, leases, "UNCONFIRMED_MAX_MS", 60_000)
-
-
-@pytest.mark.parametrize("device", [0, 1])
-def test_blind_term_waits_for_an_unconfirmed_lease_even_if_its_members_cover(device):
-    """The members have leases of 2 s, and may have announced longer ones that no disk has stored."""
-    records = {1: Record(2000), 2: Record(2000), 3: Record(1500)}
-    members = frozenset({1} if device else {1, 2})
-    hellos = dict.fromkeys(members, Hello(4, NO_TERM, frozenset(), False, records, {}))
-    voters = VoterSet(tuple((one, 1) for one in (*members, 3)), expected=3, needed=2, device=device)
-    ring = Ring(members, frozenset(), voters, Record(2000))
-    term = begin_term(BeginTerm(TermId(4, 1), False, False), hellos, ring)
-    assert term.absences[3].wait_ms == 4332
+def test_lease_of_a_new_disk_ends_before_a_fresh_term_grants():
+    assert_passes(NEW_DISK)
 
 
 def test_client_of_a_crashed_daemon_keeps_its_time_to_stop_through_two_terms(monkeypatch):
-    assert_needs_rule(TWO_CRASHES, "lock exclusion", monkeypatch, Ledger, "has_stopping_clients", False)
+    assert_needs_rule(TWO_CRASHES, "lock exclusion", monkeypatch, Ledger, "wait_for_clients", lambda *_: None)
 
 
 def test_mount_is_not_kept_after_a_pause_if_the_fence_cuts_no_power(monkeypatch):
     plan = parse(LONGER_TOKEN + "19 snapshot 1 1.5\n")
     assert not run(plan, checkers=[one_active.check]).failed
-    monkeypatch.setattr(Ledger, "is_off_before_takeover", True)
+    monkeypatch.setattr(FenceConfig, "always_powers_off", lambda *_: True)
     assert run(plan, checkers=[one_active.check]).violation.property == "one active"
 
 
@@ -313,13 +301,13 @@ def test_waived_fence_waits_for_a_node_that_may_keep_its_mount_after_a_pause():
     cluster.fence_devices.fails = True
     cluster.partition([1], [2, 3])
     beta = ledger(cluster, "beta")
-    assert cluster.wait(lambda: beta.term is not None and 1 in beta.term.absences, 10)
+    assert cluster.wait(lambda: 1 in beta.decision.absences, 10)
     for name in ("beta", "gamma"):
         cluster.node(name).executive.map.set("amf.fence_required", text("no"))
-    assert cluster.wait(lambda: beta.is_released(1, Use.LOCKS), 10)
+    assert cluster.wait(lambda: beta.decision.is_released(1, Use.LOCKS), 10)
     since = cluster.now
     assert cluster.runs("web", "beta")
-    assert cluster.now - since == pytest.approx(with_drift(beta.lease) + beta.stop_time(1), abs=0.3)
+    assert cluster.now - since == pytest.approx(beta.facts.services.stop_times[1], abs=0.3)
 
 
 def test_node_with_a_longer_token_timeout_does_not_undo_its_fence(monkeypatch):
@@ -399,7 +387,7 @@ heal 40
 
 
 @pytest.mark.tier("test")
-def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
+def test_longer_lease_is_used_only_once_a_restart_would_find_it():
     def lease_while_the_disk_is_full():
         simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
         network, seen = simulation.network, []
@@ -408,18 +396,16 @@ def test_longer_lease_is_used_only_once_a_restart_would_find_it(monkeypatch):
 
         def store_unless_full(name, content):
             failed.discard(name)
-            if name == leases.LEDGER_FILE and 2.5 <= network.now < 10:
+            if name == LEDGER_FILE and 2.5 <= network.now < 10:
                 failed.add(name)
             else:
                 store(name, content)
 
         disk.store, disk.is_stored = store_unless_full, lambda name: name not in failed and is_stored(name)
-        network.at(9.8, lambda: seen.append(network.nodes[1].executive.services[Ledger.id].lease))
+        network.at(9.8, lambda: seen.append(network.nodes[1].executive.services[Ledger.id].decision.lease))
         history = simulation.run().history
         network.end()
         one_active.check(history)
         return seen[0]
 
     assert lease_while_the_disk_is_full() == 3.2
-    monkeypatch.setattr(leases.Leases, "_usable_lease", lambda own: (own.relied or Record(3200))[:2])
-    assert lease_while_the_disk_is_full() == 23

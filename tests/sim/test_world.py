@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
 from aisexec_tools.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
 from aisexec_tools.sim.cluster.run import Simulation, run
@@ -110,20 +111,20 @@ def test_invalid_step_is_refused(step: str) -> None:
         Simulation(parse(text(2, f"0 {step}")), trace=False)
 
 
-def test_record_that_changes_without_quorum_is_announced_when_the_ring_regains_it() -> None:
+def test_watchdog_that_is_lost_without_quorum_is_known_when_the_ring_regains_it() -> None:
     plan = text(3, "3 unplug 3\n8 unvoted 1 8\n8 unvoted 2 8\n", quorum="device=1", heal=24)
     simulation = Simulation(parse(plan), trace=False)
     nodes, seen = simulation.network.nodes, []
 
     def announce(seconds: float) -> None:
-        nodes[2].executive.services[Ledger.id].set_reset_time(seconds)
+        nodes[2].executive.services[Amf.id]._takeover.set_reset_time(seconds)
         nodes[2].carry_out()
 
     def look() -> None:
         ledger = nodes[1].executive.services[Ledger.id]
-        seen.append((ledger.term is not None, ledger._leases.records[2].reset_ms))
+        seen.append((ledger.decision.term is not None, ledger.facts.times[2].reset_ms))
 
-    for at, action in ((2, lambda: announce(12)), (13, lambda: announce(0)), (14, look), (23, look)):
+    for at, action in ((2, lambda: announce(12)), (12, look), (13, lambda: announce(0)), (23, look)):
         simulation.network.at(at, action)
     simulation.run()
     assert seen == [(False, 12000), (True, 0)]

@@ -1,0 +1,59 @@
+"""Charters and facts for the tests of the ledger's core. Node 1 is the one that decides."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from aisexec.services.ledger.charter import Charter, Charters, Use, Voters
+from aisexec.services.ledger.facts import Facts, Memory, Ring, Status, StopTimes, TermId, Wait
+
+LEASED = Path(__file__).with_name("format_1.json").read_bytes()
+IN_MAINTENANCE = Path(__file__).with_name("format_1_in_maintenance.json").read_bytes()
+"""The ledger files that release 1.4.0 wrote on node 1 of three, before and after its maintenance began."""
+
+TERM = TermId(4, 1)
+
+
+def voters(count: int, **more) -> Voters:
+    return Voters(tuple((nodeid, 1) for nodeid in range(1, count + 1)), **more)
+
+
+THREE = Charter(voters(3), 2000)
+FIVE = Charter(voters(5), 2000)
+WITH_DEVICE = Charter(voters(2, device=1), 2000, device_ms=10_000)
+TWO_NODE = Charter(voters(2, is_proof_only=True, stands_alone=True), 2000)
+
+
+def both(*charters: Charter) -> Charters:
+    return Charters(tuple(sorted(charters)))
+
+
+def absent(nodeid: int, until: float = 10.0, **more) -> Wait:
+    return Wait(nodeid, until, Use.NONE, StopTimes())._replace(**more)
+
+
+def witness(charter: Charter, *waits: Wait, **more) -> Memory:
+    return Memory(both(charter), True, TERM, waits, Use.ALL)._replace(**more)
+
+
+def restarted(charter: Charter) -> Memory:
+    return Memory(both(charter), has_had_state=True)
+
+
+def empty(charter: Charter) -> Memory:
+    return Memory(Charters((charter,), is_doubted=True), has_had_state=False)
+
+
+def after_hellos(memories: dict[int, Memory], corosync=(), **more) -> Facts:
+    """Return the facts of a quorate ring that has yet to begin a term."""
+    statuses = {nodeid: Status(one.charters.each[0]) for nodeid, one in memories.items()}
+    ring = Ring(8, frozenset({*memories, *corosync}), statuses, memories, is_synchronised=True)
+    return Facts(1, memories[1], ring, is_quorate=True, **more)
+
+
+def in_term(memory: Memory, members, wish: Charter | None = None, **more) -> Facts:
+    """Return the facts of a term whose members' files all call for `wish`, or else for its first charter."""
+    statuses = dict.fromkeys(members, Status(wish or memory.charters.each[0]))
+    ring = Ring(4, frozenset(members), statuses, is_synchronised=True, is_decided=True, has_term=True)
+    ring.changes = 1
+    return Facts(1, memory, ring, is_quorate=True, **more)
