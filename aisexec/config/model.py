@@ -49,7 +49,7 @@ class Quorum(QuorumOptions):
     provider: str = ""
     """The quorum provider, or "" if there is none."""
     proof_needed_by: tuple[str, ...] = ()
-    """The settings that can give quorum to two partitions, so that a takeover needs a fence or an operator."""
+    """The settings that can give quorum to two partitions, so that no lease allows a takeover."""
     tie_winner: int = 0
     """The node whose half may act in an even split of the nodelist's votes, or 0 if no half may."""
 
