@@ -3,7 +3,7 @@
  *
  * There are three nodes. Under PLAIN each has one vote, and under WEIGHTED node 0 has three. A disk may take
  * any time to store a view, and a node that restarts may come back with either configuration. The ledger is
- * reduced to what tests/model/voters.pml checks: it tells at most one ring that it has kept quorum. Every member
+ * reduced to what tests/model/ledger.pml checks: it tells at most one ring that it has kept quorum. Every member
  * of a view has all its state, so the model asks only whether a ring resumes without the last committed view.
  *
  * Options:  -DRINGS=n (the number of rings after the first)
