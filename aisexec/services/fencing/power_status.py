@@ -1,8 +1,8 @@
 """Shortens the failover from a node that its fence device reports as powered off.
 
 Such a node cannot answer Totem, and cannot fence its peer, so neither the consensus timeout nor `fence_delay`
-serves a purpose. The report is no proof: it is obtained outside a term, and the node may boot right after it
-(rule PROOF). The next term fences the node as it fences any other.
+serves a purpose. The report is no proof: it is obtained outside a term, and the node may boot right after it.
+The next term fences the node as it fences any other.
 """
 
 from __future__ import annotations

@@ -105,7 +105,8 @@ def obeyed_at(facts: Facts, charter: Charter) -> float:
     """
     here, charters = facts.nodeid, facts.memory.charters
     lost = Use(sum(use for use in Use.ALL if _loses(charters, charter, here, use)))
-    if Use.SERVICES in lost and facts.services.may_run_unleased:
+    is_dropped = here in charters.nodes - charter.voters.nodes  # by that charter, nobody would wait for it
+    if is_dropped or (Use.SERVICES in lost and facts.services.may_run_unleased):
         return inf
     # Lock clients learn of a lease only when they next ask, and a paused guard counts on its fence.
     counts_on_fence = any(one.requires_fence > charter.requires_fence for one in charters.each)

@@ -135,7 +135,8 @@ class Ledger(Service):
         self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
         if not self._has_charter:
             self.facts.memory = self.facts.memory._replace(charters=storage.doubted(self._wish))
-        self.facts.is_forced = quorum_view(self.context).forced_ring == self.facts.ring.seq > 0
+        ring = self.facts.ring
+        self.facts.is_forced = quorum_view(self.context).overrides(ring.seq, ring.members)
         self.fences.configure()
         self.context.call_later(0.0, self._update)  # votequorum has yet to count the votes again
 

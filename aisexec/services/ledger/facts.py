@@ -197,7 +197,7 @@ class Facts:
     """Changes with each term, unless this node is a witness of the term that it continues."""
     is_quorate: bool = False
     is_forced: bool = False
-    """True if an operator has set the expected votes in this ring."""
+    """True if an operator has set expected votes in this ring that leave out the absent nodes."""
     voted_since: float = inf
     """Since when the quorum device has voted for this node without a break. Infinity if it does not vote."""
     proposed_at: float = -inf

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
 from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
@@ -45,16 +46,20 @@ class QuorumView(NamedTuple):
         """True if `two_node` is set, and the nodelist has two nodes."""
         return self.two_node and len(self.votes) == 2
 
+    def overrides(self, ring_seq: int, members: Set[int]) -> bool:
+        """Return True if an operator has set expected votes in this ring that leave out the absent nodes."""
+        is_complete = all(nodeid in members for nodeid, _ in self.votes)
+        return self.forced_ring == ring_seq > 0 and (self.lowered_quorum > 0 or is_complete)
+
 
 def quorum_view(context: Context) -> QuorumView:
     """Return the current view."""
     options, keys = context.options.quorum, context.map
-    votes = {
-        nodeid: max(
-            keys.number(f"nodelist.node.{place}.quorum_votes", 1), keys.number(f"{VOTES_PREFIX}{nodeid}", 0)
-        )
+    listed = {
+        nodeid: keys.number(f"nodelist.node.{place}.quorum_votes", 1)
         for place, nodeid in enumerate(context.options.addresses)
     }
+    votes = {nodeid: max(one, keys.number(f"{VOTES_PREFIX}{nodeid}", 0)) for nodeid, one in listed.items()}
     device = device_ms = 0
     if options.device is not None:  # a rolling restart keeps the old votes
         device = max(options.device.votes, keys.number(f"{VOTES_PREFIX}{QDEVICE}", 0))
@@ -75,7 +80,7 @@ def quorum_view(context: Context) -> QuorumView:
         device_ms,
         two_node,
         master_wins,
-        two_node or master_wins or shrinks or options.expected_votes < sum(votes.values()),
+        two_node or master_wins or shrinks or options.expected_votes < sum(listed.values()),
         keys.number(LOWERED_QUORUM_KEY, 0),
         keys.number(FORCED_RING_KEY, 0),
     )

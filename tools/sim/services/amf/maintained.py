@@ -29,7 +29,7 @@ def check(history: History) -> None:
 def _is_unacknowledged(history: History, stop: Notified) -> bool:
     """Return True if maintenance was commanded for the node, but no such command had succeeded yet.
 
-    A ring may break before enough disks have recorded that the node needs no lease (rule COVER).
+    A ring may break before enough disks have recorded that the node needs no lease (rule CHANGE).
     """
     nodeid = stop.incarnation[0]
     commands = [("maintenance_on", one) for one in ("cluster", f"node{nodeid}", host_name(nodeid))]
