@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import struct
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
@@ -11,7 +12,7 @@ from typing import Any, Final
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.base.typed_json import plain, typed
-from aisexec.services.ledger.charter import Charter, Charters
+from aisexec.services.ledger.charter import Charter, Charters, Use
 from aisexec.services.ledger.facts import (
     SERVICE,
     BeginTerm,
@@ -68,12 +69,26 @@ def _decode(kind: int, body: bytes) -> LedgerMessage:
     if isinstance(message, Hello | Status):
         wish = (message if isinstance(message, Status) else message.status).wish
         _check(Charters((wish,) if wish else ()))  # only release 1.4.0 has none, and it sends no JSON
+    if isinstance(message, Hello | BeginTerm):
+        waits = message.memory.waits
+        _check_32_bits(one.nodeid for one in waits)
+        if not all(one.proven in one.released in Use.ALL for one in waits):
+            raise ValueError("a node is released for an unknown use, or is proven off and not released")
+    if isinstance(message, ConfirmOff):
+        _check_32_bits([message.nodeid])
     return message
 
 
 def _check(charters: Charters) -> None:
     if not charters.each or not all(one.lease_ms and one.voters.votes for one in charters.each):
         raise ValueError("a charter is missing, or has no lease or no nodes")
+    _check_32_bits(charters.nodes)
+
+
+def _check_32_bits(numbers: Iterable[int]) -> None:
+    """Refuse node ids and stop times that would not fit into the binary messages which repeat them."""
+    if (largest := max(numbers, default=0)) >= 2**32:
+        raise ValueError(f"{largest} is too large")
 
 
 def _parse(content: bytes) -> Any:
@@ -119,6 +134,7 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
         if saved["format"] == 1:
             records = {int(one): record for one, record in saved["nodes"].items()}
             times = {one: max(r.get("stop_ms", 0), r.get("reset_ms", 0)) for one, r in records.items()}
+            _check_32_bits(times.values())
             wanted, relied = records.get(nodeid), saved["relied"]
             is_unleased = all(one and "services" in one["unleased"] for one in (wanted, relied))
             return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, is_unleased
@@ -126,6 +142,7 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
             raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 and 2")
         file: LedgerFile = typed(LedgerFile, saved)
         _check(charters := Charters(file.charters, file.is_doubted))
+        _check_32_bits(stop_ms for _, stop_ms in file.stop_ms)
         return charters.with_charters(()), dict(file.stop_ms), False
     except _INVALID as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None
