@@ -13,6 +13,7 @@ from tests.fuzz.target import load, names, regressions
 EXAMPLES = {
     "config_files": 8,
     "executive_ring": 10,
+    "ledger_service": 10,
     "totem_commit": 10,
     "totem_gather": 10,
     "totem_operational": 10,
@@ -23,9 +24,9 @@ EXAMPLES = {
 MANY = 25
 SEEDS = 6
 MUTATIONS = 9
-SLOW = ("config_files", "executive_ring")
+SLOW = ("config_files", "executive_ring", "ledger_service")
 """The targets that get only a third of the seeds and mutations."""
-LONG = ("totem_operational", "totem_recovery")
+LONG = ("ledger_service", "totem_operational", "totem_recovery")
 
 
 @pytest.mark.parametrize("name", [variant(name, tier="ci") if name in LONG else name for name in names()])

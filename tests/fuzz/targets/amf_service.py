@@ -27,6 +27,7 @@ from aisexec.services.failover.amf.messages import (
     EnterPhase,
     ErrorReported,
     Go,
+    Keep,
     NodeIdle,
     OrphansStopped,
     ReleaseNode,
@@ -140,6 +141,7 @@ def _messages() -> list[bytes]:
         Continue(),
         AdminState(b'{"time": 9, "states": [["web", "LOCKED"]], "maintenance": ["1"]}'),
         RenewLease(4),
+        Keep(4, (0, 1)),
     ]
     state = b"".join(map(pack_entry, snapshot(Table(cluster()))))
     ident = exec_id(SERVICE, Function.STATE)
@@ -186,5 +188,3 @@ def inputs() -> SearchStrategy[bytes]:
     said = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
     one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(said))
     return mixed(step_lists(one), damaged(seeds(), mutate))
-
-

@@ -88,6 +88,8 @@ def _messages() -> list[bytes]:
         encode(messages.RenewLease(5, 4)),
         encode(messages.Purge(5, b"r")),
         encode(messages.CheckDeadlock(5, 9)),
+        encode(messages.SetClaim(5, 4, Claim.OWN, 0)),
+        encode(messages.Holdings(5, 4, ((b"r", True), (b"other", False)))),
         encode(messages.Leave(5)),
     ]
 

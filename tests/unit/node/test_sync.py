@@ -7,8 +7,9 @@ from typing import ClassVar
 
 import pytest
 
-from aisexec.node.sync import Sync
+from aisexec.node.sync import DEFINITIONS, Sync
 from aisexec.services.base.messages import (
+    AISEXEC_MARK,
     BARRIER,
     SERVICE_BUILD,
     Barrier,
@@ -255,10 +256,10 @@ def test_member_that_was_away_is_not_in_the_transitional_set() -> None:
 
 
 def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
-    host = FakeHost(0, 2)
+    host = FakeHost(0, 2, DEFINITIONS)
     host.ring((1, 2, 3), (1,))
     ours = host.sent[0]
-    assert SERVICE_BUILD.unpack(ours).service_list_entries == 2
+    assert SERVICE_BUILD.unpack(ours).service_list_entries == 3
     host.sync.deliver(1, ours)
     host.sync.deliver(3, ours)
     host.build(2, 0, 2)
@@ -266,3 +267,17 @@ def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
     assert host.sync.members_with(5) == frozenset()
     host.ring((1, 2), (1,), NEXT)
     assert host.sync.aisexec_members == frozenset()
+
+
+def test_aisexec_node_without_the_word_for_charters_runs_the_previous_release() -> None:
+    host = FakeHost(0, DEFINITIONS)
+    host.ring((1, 2, 3), (1,))
+    build = SERVICE_BUILD.unpack(host.sent[0])
+    tail = 0, 0, *AISEXEC_MARK
+    old = build._replace(service_list=build.service_list[: -len(tail)] + tail)
+    host.sync.deliver(1, host.sent[0])
+    host.sync.deliver(2, SERVICE_BUILD.pack(old))
+    host.build(3, 0)
+    assert (host.sync.aisexec_members, host.sync.previous_release) == ({1, 2}, {2})
+    host.ring((1, 3), (1,), NEXT)
+    assert not host.sync.previous_release

@@ -93,7 +93,8 @@ def meaning(group: bytes, body: bytes) -> tuple[object, ...]:
             head.service_list[head.service_list_entries :],
         )
         mark = len(messages.AISEXEC_MARK)
-        assert not any(unused[: -mark - 1])
+        assert not any(unused[: -mark - 2])
+        assert unused[-mark - 2] in (0, messages.HAS_CHARTERS)
         assert unused[-mark - 1] in (0, messages.ARRIVING)
         assert unused[-mark:] in ((0,) * mark, messages.AISEXEC_MARK)
         head = head._replace(service_list=entries)
@@ -152,7 +153,9 @@ class Shadow:
         self.executive.totem = self.totem  # type: ignore[assignment]
         known = {number: one for number, one in self.executive.services.items() if number < OURS}
         self.executive.services = known
-        self.executive.sync = Sync(self.executive, list(known.values()))
+        self.executive.sync = sync = Sync(self.executive, list(known.values()))
+        # A node without aisexec's own services would be refused as outdated.
+        sync.members_with = lambda service: sync.aisexec_members  # type: ignore[method-assign]
         self.executive.start(0.0)
         self.sent_ids: list[int] = []
 

@@ -2,10 +2,24 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from aisexec.services.ledger.charter import Charter, Charters, Use, Voters
-from aisexec.services.ledger.facts import Facts, Memory, Ring, Status, StopTimes, TermId, Wait
+from aisexec.services.ledger.facts import (
+    BeginTerm,
+    Change,
+    ConfirmOff,
+    EndTerm,
+    Facts,
+    Hello,
+    Memory,
+    Ring,
+    Status,
+    StopTimes,
+    TermId,
+    Wait,
+)
 
 LEASED = Path(__file__).with_name("format_1.json").read_bytes()
 IN_MAINTENANCE = Path(__file__).with_name("format_1_in_maintenance.json").read_bytes()
@@ -57,3 +71,15 @@ def in_term(memory: Memory, members, wish: Charter | None = None, **more) -> Fac
     ring = Ring(4, frozenset(members), statuses, is_synchronised=True, is_decided=True, has_term=True)
     ring.changes = 1
     return Facts(1, memory, ring, is_quorate=True, **more)
+
+
+CHANGING = Charters(both(replace(THREE, unleased=(2,)), replace(TWO_NODE, takeover=Use.LOCKS)).each, True)
+_STATUS = Status(THREE, 3, True, StopTimes(1000, 7, 5000), True, 1, (0, 1))
+_WAITS = absent(3, -1.5).with_proof(Use.LOCKS), absent(4, 2.5, needs_proof=Use.ALL, is_cut_off=True)
+_MEMORY = witness(THREE, *_WAITS, charters=CHANGING, escorts=(5,), kept_device_vote=True)
+
+MESSAGES = (
+    Hello(_STATUS, _MEMORY, 900), _STATUS, BeginTerm(_MEMORY, TERM), EndTerm(), Change(CHANGING),
+    ConfirmOff(TERM, 3, is_running=True),
+)  # fmt: skip
+"""One message of each type, with few fields at their defaults."""

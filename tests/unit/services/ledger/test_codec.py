@@ -1,88 +1,106 @@
-"""The ledger's file and messages."""
+"""The ledger's messages and its file."""
 
 import pytest
-from aisexec.services.ledger.messages import (
-    Absence,
-    AnnounceLease,
-    BeginTerm,
-    ConfirmOff,
-    EndTerm,
-    Hello,
-    LastRing,
-    LedgerFile,
-    Record,
-    Stored,
-    TermId,
-    Use,
-)
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aisexec.services.base.service import AnomalyError
-from aisexec.services.durable.voters import VoterSet
 from aisexec.services.ledger import codec
-from aisexec.services.ledger.codec import Function
-
-FORMAT_1 = (
-    b'{"format": 1, "new_disk": false, "relied": {"lease_ms": 3200, "unleased": [], "needed": 2, "level": 1, '
-    b'"disk": 7, "version": 0}, '
-    b'"confirmed_by": {"votes": [[1, 1], [2, 1]], "expected": 3, "needed": 2, "device": 1, '
-    b'"two_node": false}, '
-    b'"nodes": {"2": {"lease_ms": 23000, "unleased": ["services"], "needed": 2, '
-    b'"level": 1, "disk": 9, "version": 4}}}\n'
+from aisexec.services.ledger.charter import Charters, Use
+from aisexec.services.ledger.facts import BeginTerm, Change, ConfirmOff, Status
+from tests.unit.services.ledger.support import (
+    CHANGING,
+    IN_MAINTENANCE,
+    LEASED,
+    MESSAGES,
+    TERM,
+    THREE,
+    absent,
+    witness,
 )
-RECORD = Record(23000, Use.SERVICES, 2, 1, 9, 4)
-PAIR = VoterSet(((1, 1), (2, 1)), 3, 2, 1)
-CONTENTS = LedgerFile({2: RECORD}, Record(3200, Use.NONE, 2, 1, 7, 0), confirmed_by=PAIR)
-TERM = TermId(12, 1_800_000_000_000_000_000)
-HELLO = Hello(
-    16, TERM, frozenset({3}), True, {2: RECORD}, {2: Absence(900, Use.LOCKS, True, False)},
-    voters=VoterSet(((1, 2), (2, 1)), 4, 3, 1, True, 77), last_ring=LastRing(12, frozenset({1, 2})),
-)  # fmt: skip
+
+FORMAT_2 = (
+    b'{"format": 2, "charters": [{"voters": {"votes": [[1, 1], [2, 1]], "tie_breaker": 0, "device": 0, '
+    b'"is_proof_only": true, "stands_alone": true}, "lease_ms": 2000, "device_ms": 0, '
+    b'"requires_fence": false, "takeover": 1, "unleased": []}, '
+    b'{"voters": {"votes": [[1, 1], [2, 1], [3, 1]], "tie_breaker": 0, "device": 0, '
+    b'"is_proof_only": false, "stands_alone": false}, "lease_ms": 2000, "device_ms": 0, '
+    b'"requires_fence": false, "takeover": 0, "unleased": [2]}], '
+    b'"is_doubted": true, "stop_ms": [[2, 5000]]}\n'
+)
 
 
-def test_file_of_format_1_opens_and_is_written_unchanged():
-    assert codec.decode_file(FORMAT_1) == CONTENTS
-    assert codec.encode_file(CONTENTS) == FORMAT_1
-
-
-def test_file_of_a_later_format_is_refused_with_the_reason():
-    with pytest.raises(ValueError, match="it has format 2, and this release reads format 1"):
-        codec.decode_file(FORMAT_1.replace(b'"format": 1', b'"format": 2'))
-
-
-def test_truncated_file_is_refused():
-    for size in range(len(FORMAT_1) - 1):
-        with pytest.raises(ValueError, match=r"."):
-            codec.decode_file(FORMAT_1[:size])
-
-
-@pytest.mark.parametrize("value", [b"-1", b'"23000"', b"null", b"[]", b"1e99", b"4294967296"])
-def test_file_with_an_invalid_lease_is_refused(value):
-    with pytest.raises(ValueError, match="is not a number"):
-        codec.decode_file(FORMAT_1.replace(b"23000", value))
+@pytest.mark.parametrize("message", MESSAGES, ids=lambda one: type(one).__name__)
+def test_message_round_trips_and_is_an_anomaly_if_it_is_truncated(message):
+    data = codec.encode(12, message)
+    ring_seq, decoded = codec.decode(data)
+    assert (ring_seq, type(decoded), decoded) == (12, type(message), message)
+    for size in range(len(data) - 1, 0, -7):
+        with pytest.raises(AnomalyError):
+            codec.decode(data[:size])
 
 
 @pytest.mark.parametrize(
-    ("function", "message"),
+    "message",
     [
-        (Function.BEGIN_TERM, BeginTerm(TERM, kept_device_vote=False, kept_lease=True)),
-        (Function.END_TERM, EndTerm(TERM)),
-        (Function.CONFIRM_OFF, ConfirmOff(TERM, 2**32 - 1)),
-        (Function.ANNOUNCE_LEASE, AnnounceLease(TERM, RECORD)),
-        (Function.STORED, Stored(TERM, 3)),
+        Status(None),
+        Status(THREE, stored=-1),
+        Change(Charters(())),
+        BeginTerm(witness(THREE, absent(3, float("nan"))), TERM),
+        BeginTerm(witness(THREE, absent(3, float("inf"))), TERM),
+        BeginTerm(witness(THREE, absent(3, proven=Use.LOCKS)), TERM),
+        BeginTerm(witness(THREE, absent(3).with_proof(Use(256))), TERM),
+        BeginTerm(witness(THREE, absent(2**32)), TERM),
+        ConfirmOff(TERM, 2**32),
     ],
 )
-def test_message_round_trips(function, message):
-    decoded = codec.decode(function, codec.encode(message))
-    assert (type(decoded), decoded) == (type(message), message)
+def test_message_that_no_node_can_have_sent_is_an_anomaly(message):
+    with pytest.raises(AnomalyError):
+        codec.decode(codec.encode(12, message))
 
 
-@given(st.binary(max_size=64))
-def test_hello_ignores_what_a_later_release_appends(more):
-    assert codec.decode_hello(codec.encode_hello(HELLO) + more) == HELLO
+@pytest.mark.parametrize("rest", [b"\x06[]", b"\x03[1]", b"\x03\xff", b"\x03" + b"[" * 5000], ids=range(4))
+def test_unknown_type_or_body_is_an_anomaly(rest):
+    with pytest.raises(AnomalyError):
+        codec.decode(codec.with_header(codec.FUNCTION, bytes(8) + rest))
 
 
-def test_truncated_hello_is_an_anomaly():
-    with pytest.raises(AnomalyError, match="announces 2 entries"):
-        codec.decode_hello(codec.encode_hello(HELLO)[:-1])
+def test_file_of_format_2_opens_and_is_written_unchanged():
+    assert codec.decode_file(FORMAT_2, 1) == (CHANGING, {2: 5000}, False)
+    assert codec.encode_file(CHANGING, {2: 5000}) == FORMAT_2
+
+
+@pytest.mark.parametrize(
+    ("content", "nodeid", "is_unleased"),
+    [(LEASED, 1, False), (IN_MAINTENANCE, 1, True), (IN_MAINTENANCE, 2, False), (IN_MAINTENANCE, 9, False)],
+    ids=["leased", "maintenance", "other node", "unknown node"],
+)
+def test_file_of_format_1_has_no_charter_but_keeps_maintenance(content, nodeid, is_unleased):
+    assert codec.decode_file(content, nodeid) == (None, {1: 0, 2: 0, 3: 0}, is_unleased)
+
+
+def test_file_of_format_1_keeps_the_longer_of_stop_time_and_watchdog():
+    content = LEASED.replace(b'"2": {', b'"2": {"stop_ms": 4000, "reset_ms": 9000, ')
+    assert codec.decode_file(content, 1)[1][2] == 9000
+
+
+def test_file_of_a_later_format_is_refused_with_the_reason():
+    with pytest.raises(ValueError, match="it has format 3, and this release reads formats 1 and 2"):
+        codec.decode_file(FORMAT_2.replace(b'"format": 2', b'"format": 3'), 1)
+
+
+@pytest.mark.parametrize("content", [LEASED, FORMAT_2], ids=["1", "2"])
+def test_truncated_file_is_refused(content):
+    for size in range(len(content) - 2, 0, -7):
+        with pytest.raises(ValueError, match=r"."):
+            codec.decode_file(content[:size], 1)
+
+
+@pytest.mark.parametrize("value", [b"-1", b"0", b'"2000"', b"null", b"[]", b"1e99", b"NaN", b"9" * 30])
+def test_file_with_an_invalid_lease_is_refused(value):
+    with pytest.raises(ValueError, match=r"."):
+        codec.decode_file(FORMAT_2.replace(b"2000", value), 1)
+
+
+@pytest.mark.parametrize("number", [b"[3, 1]", b"[2, 5000]"], ids=["node id", "stop time"])
+def test_file_with_a_number_that_no_message_could_carry_is_refused(number):
+    with pytest.raises(ValueError, match="4294967296 is too large"):
+        codec.decode_file(FORMAT_2.replace(number, b"[4294967296, 4294967296]"), 1)

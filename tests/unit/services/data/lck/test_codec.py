@@ -111,3 +111,13 @@ def test_truncated_name_is_rejected():
 def test_unknown_lock_mode_is_rejected():
     with pytest.raises(AnomalyError):
         codec.decode_request(codec.encode(messages.LockRequest(TIME, b"r", 9, 3, 4, 5, 6, 7, 99, 0)))
+
+
+def test_report_of_holdings_round_trips_and_is_rejected_if_it_is_truncated():
+    message = messages.Holdings(TIME, 12, ((b"r", True), (b"other", False)))
+    data = codec.encode(message)
+    assert data[codec.LCK_OP.size :] == b"\1\0\1r\5\0\0other"
+    assert codec.decode_holdings(data) == message
+    for missing in range(1, 8):
+        with pytest.raises(AnomalyError):
+            codec.decode_holdings(data[:-missing])

@@ -1,4 +1,4 @@
-"""Quarantine: node 1 loses node 2, which may have granted itself a request delivered after the ring broke."""
+"""Held-back grants. Node 1 loses node 2, which may have granted itself a request after the ring broke."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from aisexec.services.base.messages import EXEC_HEADER, exec_id
 from aisexec.services.data.lck.codec import Function, encode
 from aisexec.services.data.lck.messages import SERVICE, Entry, LockRequest, Open
 from aisexec.services.data.lck.quarantine import Quarantine
+from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import NoLedger
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
-from tests.unit.services.data.lck.support import EX, Locks
+from tests.unit.services.data.lck.support import EX, PR, Locks
 from tests.unit.services.data.lck.test_requests import SECOND, LockClient, Node, outcomes
 
 AHEAD = 3600 * SECOND
@@ -26,17 +27,17 @@ AHEAD = 3600 * SECOND
 
 
 class LeaseOnlyLedger(NoLedger):
-    """A ledger that always has quorum, and releases a lost node one lease after the ring has ended."""
+    """A ledger that always has a term, and releases a lost node one lease after the ring has ended."""
 
     has_provider = True
     members = frozenset({1})
 
-    def is_released(self, nodeid, use):
-        return self.context.now >= self.context.ring_ended_at + self.lease + STOPPING
+    def all_report(self, members):
+        return True
 
-    def await_nodes(self, use, nodes):
-        if nodes:
-            self.context.call_later(self.lease + STOPPING + 0.001, self._subscribers[0])
+    def lose_node(self):
+        self.decision = self.decision._replace(clear=Use.NONE)
+        self.context.call_later(self.decision.lease + STOPPING, self._update)
 
 
 class Survivor(Node):
@@ -49,6 +50,7 @@ class Survivor(Node):
         self.receives(encode(Open(0, b"r", 1, create=True)))
         self.program = LockClient(self, 1)
         context.ring_ended_at = context.now
+        self.ledger.lose_node()
         self.lck.on_configuration(Configuration(True, (1,), (2,), (), RingId(1, 12)))
         self.receives(encode(LockRequest(AHEAD, b"r", 2, 1, 1, 1, 0, 7, LckMode.EXCLUSIVE, flags)))
         self.ring(12, (1,))
@@ -91,7 +93,7 @@ def test_grant_waits_for_the_lost_nodes_lease_and_has_a_higher_token(flags):
     assert granted.number > AHEAD // 1000
 
 
-def test_request_cancelled_during_quarantine_is_answered():
+def test_request_cancelled_during_the_wait_is_answered():
     node = Survivor(0)
     node.asks()
     node.program.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
@@ -116,35 +118,28 @@ def test_late_holder_is_notified_of_waiters():
     assert notices == [LckNotice.GRANTED, LckNotice.WAITED_FOR]
 
 
-def test_rejected_request_is_included_in_the_state_exchange():
-    node = Survivor(LckFlag.NO_QUEUE)
-    assert not node.lck.table.locks
-    assert [entry.lock.key for entry in node.lck._entries() if entry.lock] == [(2, 2)]
-
-
-def after_dropping_the_lock_of_node_2(present):
-    """Return the table, its quarantine, and node 1's lock, which a merge has preferred to that of node 2."""
+def test_grant_is_withheld_while_a_client_whose_lock_a_merge_has_dropped_is_stopping():
     theirs, ours = Locks(1, 2).ask(2, EX), Locks(1, 2)
     lock = ours.ask(1, EX)
-    ours.table.present = frozenset(present)
     quarantine = Quarantine(ours.table)
-    quarantine.on_merge([Version(4, frozenset(present - {1}), [Entry(b"r", theirs.opened, theirs)])])
-    quarantine.on_synchronised(0.0)
-    return ours.table, quarantine, lock
+    quarantine.on_merge([Version(4, frozenset({2}), [Entry(b"r", theirs.opened, theirs)])])
+    quarantine.on_synchronised(10.0)
+    assert quarantine.stops_at == 10.0 + STOPPING
+    assert [quarantine.withholds(lock, 10.0 + part * STOPPING) for part in (0.9, 1)] == [True, False]
 
 
-def test_dropped_lock_of_an_absent_node_is_passed_on_as_a_request():
-    _, quarantine, lock = after_dropping_the_lock_of_node_2({1, 3})
-    assert quarantine.withholds(lock, 2 * STOPPING)
-    assert [(one.lock.key.nodeid, one.lock.number) for one in quarantine.extra_entries({1, 3})] == [(2, 0)]
+@pytest.mark.parametrize(
+    ("reports", "granted"),
+    [([], []), ([False], [PR]), ([True], [PR, EX]), ([True, False], [PR, EX])],
+    ids=["none", "shared", "exclusive", "both"],
+)
+def test_restricted_table_grants_only_what_a_member_has_reported(reports, granted):
+    def is_granted(mode):
+        locks = Locks(1)
+        locks.table.reported = {}
+        locks.table.set_granting(1, allowed=True, own=True, upgrades=False)
+        lock = locks.ask(1, mode)
+        locks.table.report([(b"r", is_exclusive) for is_exclusive in reports], 2)
+        return lock.number
 
-
-@pytest.mark.parametrize("was_told", [False, True])
-def test_dropped_lock_stays_in_doubt_if_its_node_is_lost_before_it_has_installed_the_merge(was_told):
-    table, quarantine, lock = after_dropping_the_lock_of_node_2({1, 2})
-    if was_told:
-        quarantine.on_all_synchronised()
-    assert len(list(quarantine.extra_entries({1}))) == (not was_told)
-    table.present = frozenset({1})
-    quarantine.on_nodes_lost({2})
-    assert quarantine.withholds(lock, 2 * STOPPING) is not was_told
+    assert list(filter(is_granted, (PR, EX))) == granted

@@ -34,6 +34,7 @@ from aisexec.services.failover.amf.messages import (
     FitnessReport,
     Go,
     Hello,
+    Keep,
     LeaseConfirmed,
     MismatchIdle,
     NodeIdle,
@@ -176,7 +177,14 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 
 def test_every_message_type_has_a_released_encoding():
-    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage))
+    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage)) - {Keep}
+
+
+def test_keep_is_sent_under_a_function_that_the_previous_release_knows():
+    data = encode(Keep(8, (0, 3)), TIME, DIGEST)
+    assert AMF_OP.unpack(data).header.id & 0xFFFF == Function.CONTINUE
+    decoded = decode(Function.CONTINUE, data)
+    assert (type(decoded), decoded) == (Keep, Keep(8, (0, 3)))
 
 
 @pytest.mark.parametrize("function", [Function.PRESENCE, Function.ADMIN])
