@@ -51,7 +51,8 @@ def _keys() -> Iterator[str]:
 
 
 def _python() -> Iterator[str]:
-    for path in (ROOT / "libais").glob("[a-z]*.py"):
+    packages = (path.parent for path in (ROOT / "libais").glob("[a-z]*/__init__.py"))
+    for path in (*(ROOT / "libais").glob("[a-z]*.py"), *packages):
         module = importlib.import_module(f"libais.{path.stem}")
         for name in getattr(module, "__all__", ()):
             yield f"python {path.stem}.{name}"

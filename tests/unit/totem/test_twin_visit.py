@@ -24,6 +24,7 @@ GROUP = b"g"
 
 COMPARED_OTHERWISE = {"timers", "stats", "effects", "flow"}
 NOT_COMPARED = {
+    "on_join_from",
     *COMPARED_OTHERWISE,
     "settings",
     "user",
