@@ -104,7 +104,7 @@ class Ledger(Service):
     def leave(self, nodeid: int, use: Use) -> None:
         """Record, when its leave message is delivered, that a member has given up everything of this kind."""
         left = self.facts.ring.left
-        left[nodeid] = left.get(nodeid, Use.NONE) | use
+        left[nodeid] = left.get(nodeid, Use.NONE) | self.release_140.given_up(nodeid, use)
 
     def wait_for_clients(self, until: float) -> None:
         """Record that clients which have lost their locks may use them until then, a second at most."""

@@ -113,6 +113,16 @@ class Release140:
         term = decision.term and (self._last_term if self._has_term else decision.term)
         return decision._replace(accepts_commands=self._has_term, term=term)
 
+    def given_up(self, nodeid: int, use: Use) -> Use:
+        """Return what a leave message for `use` gives up.
+
+        An old member sends none for what it does not use, and would be fenced while it is being upgraded.
+        It does send one for its locks if it can be fenced, and takes no part in durable state from then on.
+        """
+        if use is not Use.LOCKS or nodeid not in self._context.previous_release:
+            return use
+        return Use.ALL & ~Use.SERVICES if nodeid in self._facts.services.hosts else Use.ALL
+
     # Sending.
 
     def hellos(self, hello: Hello) -> list[bytes]:
