@@ -177,6 +177,46 @@ def test_dead_node_is_not_called_active_and_is_lost_since_it_died(status):
     assert cluster.health("beta").summary == "web: degraded; alpha: off"
 
 
+@pytest.mark.parametrize("hosts", ["alpha gamma", "alpha beta"])
+def test_stopped_service_says_that_its_start_waits_for_a_lost_node(hosts):
+    spare = "service spare {\n run = /bin/spare\n}\n"
+    cluster = started(f"service db {{\n run = /bin/db\n nodes = {hosts}\n}}\n" + spare, 3, FENCE)
+    assert cluster.order(Operation.LOCK, "db") == "OK"
+    assert cluster.runs("db")
+    cluster.pass_time(1)
+    cluster.fence_devices.fails = True
+    cluster.node("gamma").power_off()
+    cluster.settle([1, 2])
+    cluster.pass_time(1)
+    assert service(cluster).state is Health.STOPPED
+    assert cluster.order(Operation.UNLOCK, "db") == "OK"
+    assert not cluster.runs("db", "alpha", within=4.0)
+    db = service(cluster)
+    assert db.state is (Health.UNKNOWN if "gamma" in hosts else Health.FAILED)
+    assert "waits for fencing of gamma" in db.reason
+    assert "confirm-off gamma" in db.next_step
+    assert "Waiting for fencing of gamma" in cluster.why("db")[-1]
+    assert cluster.order(Operation.GONE, "gamma") == "OK"
+    assert cluster.runs("db", "alpha", within=1.0)
+
+
+def test_takeover_names_the_absent_node_that_blocks_it_although_another_ran_the_service():
+    cluster = started(WEB, 5)
+    assert cluster.order(Operation.MAINTENANCE_ON, "epsilon") == "OK"
+    cluster.node("epsilon").power_off()
+    cluster.settle([1, 2, 3, 4])
+    cluster.pass_time(0.5)
+    (row,) = cluster.what_if("alpha")
+    assert row.note == "nobody until epsilon is confirmed off; then beta"
+    cluster.node("alpha").power_off()
+    for _ in ("before alpha's lease has expired", "and after that"):
+        cluster.pass_time(3)
+        assert cluster.running("web") == []
+        assert "confirm-off epsilon" in service(cluster, "beta").next_step
+    assert cluster.order(Operation.GONE, "epsilon", at="beta") == "OK"
+    assert cluster.runs("web", "beta", within=1.0)
+
+
 def tie_breaker(which):
     return QuorumOptions(tie_breaker=which, configured_tie_breaker=which)
 

@@ -13,6 +13,7 @@ from aisexec.services.failover.amf.table.preferences import decide
 from aisexec.services.failover.amf.table.records import ACTIVE, NodeState, Plan
 from aisexec.services.failover.amf.table.scheduler import candidates
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity, Row
 
@@ -40,15 +41,16 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
             elif table.is_in_maintenance((target := added.pop(0)).nodeid):
                 yield row._replace(note=f"nobody: {target.label} is in maintenance")
             else:
-                # A service that leaves a surviving node follows or gives way to one on a lost node.
-                awaited = {source.nodeid} if source.nodeid in lost else lost
-                yield _with_release(row, source, target, awaited, health, takeover)
+                yield _with_release(row, source, target, lost, health, takeover, table)
 
 
 def _with_release(
-    row: Row, source: Unit, target: Unit, awaited: Set[int], health: Observer, takeover: Takeover
+    row: Row, source: Unit, target: Unit, lost: Set[int], health: Observer, takeover: Takeover, table: Table
 ) -> Row:
-    ledger, nodeid = takeover.ledger, max(sorted(awaited), key=health.release_of, default=source.nodeid)
+    """Rule START: a takeover waits for every absent node, and not only for the one that ran the service."""
+    ledger = takeover.ledger
+    awaited = sorted({*lost, *ledger.decision.awaited(Use.SERVICES)}, key=lambda n: (n != source.nodeid, n))
+    nodeid = max(awaited, key=health.release_of, default=source.nodeid)
     release = health.release_of(nodeid)
     if release is Release.OPERATOR:
         note = f"nobody until {ledger.fences.name_of(nodeid)} is confirmed off; then {target.label}"
@@ -56,7 +58,9 @@ def _with_release(
     if release is Release.FENCE:
         seconds = ledger.fences.race_delay(target.nodeid, nodeid)
     else:
-        seconds = ledger.explain.takeover_time(source.nodeid, takeover.stop_times.of_unit(source))
+        units = {one: table.ties.units.get((source.group, one)) for one in lost} | {source.nodeid: source}
+        stops = {one: takeover.stop_times.of_unit(unit) if unit else 0.0 for one, unit in units.items()}
+        seconds = max(ledger.explain.takeover_time(one, stop) for one, stop in stops.items())
     after = round(1000 * seconds)
     return row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
 

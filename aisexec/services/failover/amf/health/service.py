@@ -119,18 +119,28 @@ class _Service:
         return None
 
     def _awaits(self, nodes: Iterable[int]) -> Verdict | None:
-        """Return the verdict on a service that may be running on these absent nodes, if any is awaited."""
+        """Return the verdict on a service that may be running on these nodes, if it waits for an absent one.
+
+        A service that no member holds waits for every absent node, wherever it ran last (rule START).
+        """
         absences = self.view.absences
-        awaited = [one for one in nodes if one in absences and absences[one].awaited]
+        suspects = [one for one in nodes if one in absences and absences[one].awaited]
+        is_permitted = self.table.permits(self.instance.number)
+        awaited = suspects if is_permitted else [one for one in absences if absences[one].awaited]
         if not awaited:
             return None
-        slowest = max(awaited, key=lambda one: absences[one].release)
+        slowest = max(awaited, key=lambda one: (absences[one].release, one in suspects))
         _, _, what, release = absences[slowest]
-        reason = f"It may be running on {self.view.named(awaited)} (node lost). A takeover waits for {what}."
+        if suspects:
+            state = Health.UNKNOWN
+            reason = f"It may be running on {self.view.named(suspects)} (node lost). A takeover waits"
+        else:
+            state = Health.FAILED
+            reason = f"It is not running: {self.view.named(awaited)} may still run services. Its start waits"
         risky = release is not Release.TIME
         step = f"{NOT_BY_HAND} {confirm_off_step(self.view.names[slowest])}" if risky else NOT_BY_HAND
         since = self._lost_since(awaited)
-        return Verdict(Health.UNKNOWN, reason, step, risky, since, release is not Release.OPERATOR)
+        return Verdict(state, f"{reason} for {what}.", step, risky, since, release is not Release.OPERATOR)
 
     def _on_lost_node(self) -> Verdict | None:
         if self.active:
@@ -143,7 +153,12 @@ class _Service:
         if not nodes or (self.holders and not has_single_active(self.group)):
             return None
         reason = f"It may be running on {self.view.named(nodes)}, which has not yet reported what it runs."
-        return self._awaits(nodes) or Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
+        verdict = self._awaits(nodes)
+        if verdict is not None and verdict.state is Health.UNKNOWN:
+            return verdict
+        if verdict is not None and nodes.isdisjoint(table.present | table.mismatched):
+            return self._stopped_on_purpose() or verdict  # these nodes are released, but another is not
+        return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
 
     # Services that do not work.
 
@@ -209,6 +224,8 @@ class _Service:
             if table.is_in_maintenance(unit.nodeid):
                 obstacles[unit.number] = "the node is in maintenance"
         if not all(obstacles.values()):
+            if not table.permits(self.instance.number) and (verdict := self._awaits(table.nodes_of(group))):
+                return verdict
             what = "no replica has been promoted" if self.units[0].replica else "no node has been assigned"
             return Verdict(Health.FAILED, f"It is not running: {what} yet.", self.why, False, since, True)
         reason = f"It is not running, and no node can run it ({self._listed(self.units, obstacles)})."
