@@ -55,6 +55,8 @@ class Failover(Cluster):
             addresses={n: f"192.0.2.{n}" for n in range(1, nodes + 1)},
         )
         self.count = nodes
+        self._found = {}
+        """For each component of a service, the number of records read, and whether it runs on each node."""
         super().__init__(range(1, nodes + 1), 1, settings, options)
 
     def with_own_files(self):
@@ -77,8 +79,11 @@ class Failover(Cluster):
 
     def running(self, service, component="program"):
         """Return the nodes on which the guards report the component as running."""
-        found = {}
-        for record in self.history.records:
+        # A wait asks after every event, so only the new records are read.
+        records = self.history.records
+        read, found = self._found.get((service, component), (0, {}))
+        self._found[service, component] = len(records), found
+        for record in records[read:]:
             if isinstance(record, Notified) and record.event in ("runs", "ended"):
                 name = record.content[0]
                 if name.startswith(f"safComp={component},") and name.endswith(f"safApp={service}"):
