@@ -49,7 +49,7 @@ def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):
         cluster = maintained()
         request_maintenance_off(cluster, at)
-        cluster.pass_time(moment * 2)
+        cluster.pass_time(moment * 6)  # the nodes also have to store the change
         cluster.node("alpha").pause()
         return cluster
 
@@ -112,7 +112,8 @@ def test_node_that_rejoined_after_maintenance_does_not_block_the_next_startup():
     assert cluster.runs("web", "beta", within=120.0)
 
 
-def test_outdated_maintenance_file_does_not_block_the_startup():
+def test_maintenance_that_ended_without_a_node_still_applies_at_the_next_startup():
+    """Its end could not be completed while alpha was missing, so gamma, too, may run without a lease."""
     cluster = maintained()
     cluster.node("alpha").power_off()
     cluster.settle([2, 3])
@@ -123,4 +124,8 @@ def test_outdated_maintenance_file_does_not_block_the_startup():
     cluster.node("alpha").start()
     cluster.pass_time(1)
     cluster.node("beta").start()
+    assert not cluster.runs("web", "alpha", within=15.0)
+    assert "aisctl node confirm-off gamma" in cluster.why("web")[-1]
+    assert "aisctl node confirm-off gamma" in cluster.health().services[0].next_step
+    assert cluster.order(Operation.GONE, "gamma") == "OK"
     assert cluster.runs("web", "alpha", within=120.0)

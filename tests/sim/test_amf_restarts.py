@@ -10,6 +10,7 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.base.programs import Clean
 from aisexec.services.failover.amf.admin.why import why
+from aisexec.services.failover.amf.cluster import sync
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
@@ -232,8 +233,8 @@ safAmfCluster = demo {
 @pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("in_time", [True, False], ids=["in time", "too late"])
 def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, monkeypatch):
-    """Of two equally new tables, that of the lower node id wins: here the empty table of the restarted alpha.
-    """
+    """Any table may win a merge. Here the empty table of the restarted alpha does."""
+    monkeypatch.setattr(sync, "_precedence", lambda version, digests: min(version.members))
     if not in_time:
         monkeypatch.setattr(Handshake, "is_waiting", False)
     cluster = make(2, BOTH, quorum=replace(TWO, wait_for_all=False))

@@ -59,7 +59,7 @@ def test_mount_is_kept_if_a_takeover_would_need_fencing():
 def test_checker_detects_a_thaw_that_does_not_wait_for_the_ledger(monkeypatch):
     def thaw(self):
         self.cancel()
-        self._context.machine.programs.lease(self._context.now + self._ledger.lease)
+        self._context.machine.programs.lease(self._context.now + self._ledger.decision.lease)
 
     monkeypatch.setattr(PauseRecovery, "_check", thaw)
     cluster = Failover(PROGRAM).start()

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from math import inf
+from types import SimpleNamespace
+
 import pytest
-from aisexec.services.ledger.failed_stops import is_dispensable
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
-from aisexec.services.durable.voters import VoterSet
+from aisexec.services.ledger.charter import Charter, Charters, Voters
+from aisexec.services.ledger.facts import Facts, Memory, Ring
+from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import Notified
@@ -142,11 +146,16 @@ def test_member_that_breaks_the_tie_is_not_fenced(breaker, is_fenced):
 
 @pytest.mark.tier("test")
 def test_member_is_not_dispensable_on_votes_that_may_be_missing():
-    pair = VoterSet(((1, 1), (2, 1)), expected=3, needed=2, device=1)
-    assert is_dispensable({1}, pair, has_device_vote=True, wins_tie=False)
-    assert not is_dispensable({1}, pair, has_device_vote=False, wins_tie=False)
-    last_man_standing = VoterSet(((1, 1), (2, 1), (3, 1)), expected=3, needed=1)
-    assert not is_dispensable({1}, last_man_standing, has_device_vote=False, wins_tie=False)
+    def is_dispensable(voters, voted_since=inf):
+        memory = Memory(Charters((Charter(voters, 3200),)), has_had_state=True)
+        facts = Facts(1, memory, Ring(members=frozenset((1, 2))), voted_since=voted_since)
+        return Fences._is_dispensable(SimpleNamespace(_facts=facts, failed_stops={2}), 2)
+
+    pair = Voters(((1, 1), (2, 1)), device=1)
+    assert is_dispensable(pair, voted_since=0.0)
+    assert not is_dispensable(pair)
+    last_man_standing = Voters(((1, 1), (2, 1), (3, 1)), is_proof_only=True)
+    assert not is_dispensable(last_man_standing)
 
 
 def test_storage_fencing_is_not_used_for_a_member_that_cannot_stop():

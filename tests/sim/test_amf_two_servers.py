@@ -200,11 +200,16 @@ def with_a_fence_that_fails():
     return cluster
 
 
-def test_disabling_fence_required_unblocks_the_failover():
+def test_disabling_fence_required_applies_once_the_lost_node_is_confirmed_off():
+    """The lost node may be paused, and count on being fenced before a takeover."""
     cluster = with_a_fence_that_fails()
     for name in ("gamma", "beta"):
         rewrite(cluster, name, {"amf.fence_required": text("no")})
+    assert not cluster.wait(lambda: cluster.running("db"), 10.0)
+    assert "fencing of alpha" in cluster.why("db", at="beta")[-1]
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("db", "beta")
+    assert cluster.wait(lambda: not cluster.engine("beta")._ledger.decision.requires_fence, 10.0)
 
 
 @pytest.mark.parametrize("name", ["alpha", "1"])

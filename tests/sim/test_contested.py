@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.config.types.lease_length import STOPPING
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.cluster.run import run
@@ -62,7 +61,7 @@ def granted(result):
 def cut():
     """Find the moment at which node 3 holds the lock without any other node knowing."""
     moments = (4 + step / 1000 for step in range(4, 20))
-    return next(at for at in moments if run(plan(at), mutation="lck-uncontested").failed)
+    return next(at for at in moments if run(plan(at), mutation="ledger-start-clear").failed)
 
 
 @pytest.mark.parametrize("mode", ["exclusive", "shared"])
@@ -73,15 +72,15 @@ def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     assert first.number < second.number
 
 
-def test_holder_dropped_by_the_merge_gets_time_to_stop(cut):
-    first, second = granted(run(plan(cut, seconds=2.4)))
-    assert first.program.incarnation[0] == 3
-    assert second.since >= cut + 2.4 + STOPPING
+def test_holder_that_returns_before_its_release_keeps_the_lock(cut):
+    (only,) = granted(run(plan(cut, seconds=2.4)))
+    assert only.program.incarnation[0] == 3
 
 
-def test_compatible_shared_request_is_not_delayed(cut):
+def test_shared_request_waits_for_the_lease_if_no_member_holds_the_lock(cut):
+    """The lost node may hold anything, and no table shows that its lock is shared."""
     _, second = granted(run(plan(cut, WAITS.replace("exclusive", "shared"), mode="shared")))
-    assert second.since - cut < 2.6
+    assert 4.0 <= second.since - cut <= 4.4
 
 
 @pytest.mark.tier("test")

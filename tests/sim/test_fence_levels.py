@@ -8,6 +8,7 @@ from aisexec.icmap import text, u32
 from aisexec.services.fencing.fence_topology import REQUEST_KEY
 from aisexec.services.fencing.unfencing import CHECK_INTERVAL
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Violation
 from aisexec_tools.sim.plans.plan import Votes
@@ -96,7 +97,7 @@ def test_slow_device_needs_a_longer_timeout():
 )
 def test_power_query_switches_nothing_and_trusts_only_power_switches(written, is_off):
     cluster, answers = three(levels(written)), []
-    fencing = ledger(cluster, "beta").fencing
+    fencing = ledger(cluster, "beta").fences.fencing
     cluster.node("gamma").power_off()
     query = fencing.ask_is_off(3, "gamma", answers.append)
     cluster.node("beta").carry_out()
@@ -142,7 +143,7 @@ def test_loser_of_two_nodes_stays_fenced_while_it_is_cut_off():
 
 @pytest.mark.tier("test")
 def test_checker_finds_a_node_that_undoes_its_fence(monkeypatch):
-    monkeypatch.setattr(Ledger, "_unfencing_obstacle", lambda self: "")
+    monkeypatch.setattr(Fences, "_unfencing_obstacle", lambda self: "")
     with pytest.raises(Violation, match="undid its fence"):
         unfenced.check(split_two_nodes().history)
 
@@ -194,4 +195,4 @@ def test_request_gives_no_proof_while_the_node_stays_a_member():
     state = cluster.node("beta").executive.map.text
     assert cluster.wait(lambda: state(f"{REQUEST_KEY}1") != "running", 30.0)
     assert "still a member" in state(f"{REQUEST_KEY}1")
-    assert not ledger(cluster, "beta").known_off
+    assert not ledger(cluster, "beta").fences.known_off

@@ -129,7 +129,7 @@ def test_locks_of_a_node_declared_down_are_taken_over() -> None:
     node = simulation.network.nodes[1]
 
     def say_so() -> None:
-        assert node.executive.services[Ledger.id].confirm_off(2)
+        assert node.executive.services[Ledger.id].fences.confirm_off(2)
         node.carry_out()
 
     simulation.network.later(9.0, say_so)

@@ -32,11 +32,10 @@ def started(text, **more):
     return cluster
 
 
-def restart(cluster, *, as_corosync=False):
+def restart(cluster):
     alpha = cluster.node("alpha")
     alpha.end("crash")
     cluster.pass_time(0.2)
-    alpha.is_corosync = as_corosync
     alpha.start()
     cluster.pass_time(1.5)
 
@@ -46,8 +45,14 @@ def prevent_stop(cluster, name, seconds):
         cluster.node("alpha").guard.inject(fault, name, seconds)
 
 
+def ledger_on_beta(cluster):
+    return cluster.node("beta").executive.services[Ledger.id]
+
+
 def recorded_stop(cluster):
-    return cluster.node("beta").executive.services[Ledger.id].recorded_stop(1)
+    """Return the seconds and the digest of alpha's stop times, as beta knows them."""
+    times = ledger_on_beta(cluster).facts.times[1]
+    return times.stop_ms / 1000, times.digest
 
 
 @pytest.mark.tier("test")
@@ -113,41 +118,6 @@ def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
     for units in strays:
         units["db.service"] = True
     assert cluster.wait(has_started, 20)
-
-
-def test_node_that_returns_as_corosync_keeps_its_services_for_its_lease_and_stop_time():
-    cluster = started(service("vm", AGENT))
-    cluster.node("alpha").guard.inject("slow", "vm", 1000)
-    restart(cluster, as_corosync=True)
-    assert "returned as corosync" in cluster.why("vm", at="beta")[-1]
-    assert not cluster.wait(lambda: "beta" in cluster.running("vm", "VirtualDomain"), 14)
-    assert cluster.wait(lambda: cluster.running("vm", "VirtualDomain") == ["beta"], 15)
-
-
-@pytest.mark.parametrize("case", ["maintenance", "two_node", "two_node, blind", "leaves again"])
-def test_unleased_node_that_returns_as_corosync_needs_an_operator(case):
-    cluster = started(service("vm", PROGRAM), **(PAIR if "two_node" in case else {}))
-    if "two_node" not in case:
-        assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
-        cluster.pass_time(1)
-    if "blind" in case:
-        cluster.node("beta").power_off()
-    restart(cluster, as_corosync=True)
-    if "blind" in case:
-        cluster.node("beta").start()
-    cluster.pass_time(5)
-    if "two_node" not in case:
-        assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
-    if case == "leaves again":
-        cluster.node("alpha").end("crash")
-    assert not cluster.wait(lambda: "beta" in cluster.running("vm"), 20)
-    assert "aisctl node confirm-off alpha" in cluster.why("vm", at="beta")[-1]
-    cluster.node("alpha").power_off()
-    if case != "leaves again":
-        cluster.node("alpha").start()
-    cluster.pass_time(5)
-    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
-    assert cluster.wait(lambda: "beta" in cluster.running("vm"), 20)
 
 
 @pytest.mark.parametrize("more", [{}, PAIR], ids=["three", "two_node"])
@@ -237,7 +207,7 @@ def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
     cluster.pass_time(0.2)
     for node in cluster.nodes.values():
         node.start()
-    assert cluster.wait(lambda: cluster.node("beta").executive.services[Ledger.id].failed_stops == {1}, 10)
+    assert cluster.wait(lambda: ledger_on_beta(cluster).fences.failed_stops == {1}, 10)
     assert_moves_only_after_stop(cluster)
 
 
