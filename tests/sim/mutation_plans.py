@@ -175,18 +175,6 @@ LCK_CUT_OFF = (
 )
 """Node 3 holds the lock and is isolated. The others may take it over from 8.4 s on."""
 
-LCK_AT_THE_BREAK = (
-    LCK
-    + """
-1.9978 lck.lock 3 13 exclusive 10
-2 partition 1,2/3 9
-2.1 lck.lock 1 11 exclusive 10
-4.5 lck.use 3 13
-4.7 lck.use 3 13
-"""
-)
-"""No other node receives node 3's lock request."""
-
 LCK_WAITING = (
     LCK
     + """
@@ -630,7 +618,6 @@ SHOWS: dict[str, Plan] = {
     "amf-mount-forgotten": parse(AMF_DISK_IN_USE),
     "amf-after-ignored": parse(AMF_ROLES),
     "lck": parse(LCK_CUT_OFF),
-    "lck-never-safe": parse(LCK_AT_THE_BREAK),
     "lck-never-in-doubt": parse(LCK_FORGOTTEN),
     "lck-kept-for-ever": parse(LCK_AGAIN),
     "lck-forgets-who-waits": parse(LCK_WAITING),

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 
 import pytest
 
+from aisexec.services.ledger import changes
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.plans import ledger_faults
 from aisexec_tools.sim.plans.faults import PROFILES, make_plan
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
+from tests.harness.pages import ROOT
 from tests.harness.promises import rows
 from tests.sim.mutation_plans import EVENTS_MAX, SEEDS, SHOWS, plans, property_of, small_plan
 
@@ -24,6 +28,15 @@ FIRST = {
     if small_plan(name) and name not in SLOW
 }
 """For each property, the first fault that has a small plan and is detected quickly."""
+CLAUSE_FAULTS = [
+    name for name, one in ledger_faults.MUTATIONS.items() if "ledger progress" not in one.caught_by
+]
+MASKS = {
+    "ledger-change-clear": [(changes, "is_obeyed", lambda facts, wanted: True)],
+    "lck-table-as-report": ledger_faults.oldest_table_wins(),
+    "amf-table-as-report": ledger_faults.oldest_table_wins(),
+}
+"""The part of a planted fault that only removes another layer, which would hide the fault."""
 
 
 def first_detection(name: str, checkers: Sequence[Checker], expected: Collection[str]) -> str:
@@ -102,4 +115,22 @@ def test_mutations_are_fully_reverted() -> None:
 @pytest.mark.parametrize("service", SHOWS)
 def test_small_plans_pass_without_mutations(service: str) -> None:
     result = run(SHOWS[service])
+    assert not result.failed, result.what
+
+
+def test_each_clause_of_the_ledger_model_has_a_planted_fault_and_a_plan() -> None:
+    clauses = set(re.findall(r"RULE\(([A-Z]+_[A-Z]+)\)", (ROOT / "tests/model/ledger.pml").read_text()))
+    assert set(CLAUSE_FAULTS) == {"ledger-" + clause.lower().replace("_", "-") for clause in clauses}
+    for name in CLAUSE_FAULTS:
+        assert set(MUTATIONS[name].caught_by) <= set(ledger_faults.TWO_HOLDERS), name
+        assert small_plan(name) is not None, name
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("name", sorted({*ledger_faults.MUTATIONS, *MASKS}))
+def test_plan_of_a_ledger_fault_passes_without_it(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another layer that the fault removes stays removed, so that the rule alone has to hold."""
+    for patch in MASKS.get(name, ()):
+        monkeypatch.setattr(*patch)
+    result = run(next(plans(name)))
     assert not result.failed, result.what

@@ -9,13 +9,21 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
+from aisexec.services.ledger.charter import Use, Voters
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
-from aisexec_tools.sim.checkers import answers, left_behind, newcomers, one_moment, references
+from aisexec_tools.sim.checkers import (
+    answers,
+    ledger_progress,
+    left_behind,
+    newcomers,
+    one_moment,
+    references,
+)
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.cluster import notifier
 from aisexec_tools.sim.cluster.history import (
@@ -39,6 +47,7 @@ from aisexec_tools.sim.cluster.history import (
     Transitional,
     Violation,
 )
+from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
 from aisexec_tools.sim.cluster.programs import IN_MAINTENANCE
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
@@ -161,6 +170,7 @@ NOTHING_LEFT = {
     "ckpt": ServiceSnapshot({}, {}, 0),
     "evt": EventsSnapshot({CHANNEL: ChannelSnapshot(True, frozenset())}, {}, {}, 0, 0),
     "lck": LocksSnapshot({}, {}),
+    "ledger": LedgerSnapshot(),
     "msg": QueuesSnapshot({}, {}, frozenset(), {}, ()),
 }
 
@@ -619,6 +629,11 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("free, and waited for", lck.progress.check,
      holding(LCK_END, LocksSnapshot({"job": ResourceSnapshot(frozenset({(2, 6)}), {(2, 8): 0})}, {}))),
     ("other locks", lck.progress.check, holding(LCK_END, LocksSnapshot({}, {}))),
+    ("no term", ledger_progress.check, left("ledger", LedgerSnapshot(has_term=False))),
+    ("waits with all nodes present", ledger_progress.check, left("ledger", LedgerSnapshot(clear=Use.LOCKS))),
+    ("is never listed", ledger_progress.check, left("ledger", LedgerSnapshot(may_hold=False))),
+    ("two charters", ledger_progress.check, left("ledger", LedgerSnapshot(charters=2))),
+    ("a doubt that lasts", ledger_progress.check, left("ledger", LedgerSnapshot(is_doubted=True))),
     ("a lock", left_behind.check, left("lck", LCK_END.content)),
     ("twice at a time", amf.one_active.check, instead(ENDS)),
     ("ended in maintenance", amf.maintained.check,
@@ -681,6 +696,8 @@ def test_correct_history_passes() -> None:
 
 EXCUSED: list[tuple[str, Checker, Corruption]] = [
     ("paused without a fence", lck.exclusion.check, paused_holder),
+    ("two charters while the files differ", ledger_progress.check,
+     left("ledger", LedgerSnapshot(charters=2, configured=Voters(((2, 1),))))),
     ("the checkpoint was unlinked", ckpt.power.check, unlinking("db")),
     ("the queue's reader died", msg.once.check, dead_reader_of("jobs")),
     ("a later command reverses it", amf.commands.check,

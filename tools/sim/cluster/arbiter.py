@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 Ring = tuple[int, int]
 
@@ -26,7 +26,7 @@ class Arbiter:
 
     BEAT: float = 0.2
     """Seconds between two heartbeats of a device."""
-    TRUST: Final = 0.5
+    TRUST: float = 0.5
     """Seconds without a reply after which a device drops its vote, and a daemon drops its device's vote."""
     SILENCE: float = 1.5
     """Seconds after which a silent device is certain to have dropped its vote."""

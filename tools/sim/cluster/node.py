@@ -27,6 +27,7 @@ from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
+from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster._process import Process
 from aisexec_tools.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec_tools.sim.cluster.clients import Clients
@@ -398,6 +399,11 @@ class Node:
         """Write the node's own votes to the configuration file."""
         keys = {**self.options.keys, "quorum.votes": u32(votes)}
         self.options = replace(self.options, quorum=replace(self.options.quorum, votes=votes), keys=keys)
+
+    def set_tie_breaker(self, breaker: TieBreaker) -> None:
+        """Write another tie breaker to the configuration file."""
+        quorum = replace(self.options.quorum, tie_breaker=breaker, configured_tie_breaker=breaker)
+        self.options = replace(self.options, quorum=quorum)
 
     def read_options(self) -> ExecutiveOptions:
         """Return the options in the configuration file, other than the timeouts."""

@@ -107,7 +107,8 @@ def settings_of(plan: Plan) -> Settings:
 
 def _device(votes: Votes) -> DeviceOptions | None:
     """Return the quorum device's options. Its sync timeout covers the arbiter's longest wait."""
-    timeout, sync_timeout = round(Arbiter.TRUST * 1000), round(Arbiter.SILENCE * 2000)
+    timeout = round((votes.device_timeout or Arbiter.TRUST) * 1000)
+    sync_timeout = round(Arbiter.SILENCE * 2000)
     return DeviceOptions(votes=1, timeout=timeout, sync_timeout=sync_timeout) if votes.device else None
 
 
@@ -206,7 +207,7 @@ class Simulation:
         history.keys, history.votes, history.weights = keys, votes, weights
         history.corosync = frozenset(plan.nodes) - frozenset(plan.aisexec_nodes)
         arbiter = self.network.arbiter
-        arbiter.is_hasty = not votes.qnetd
+        arbiter.is_hasty, arbiter.TRUST = not votes.qnetd, votes.device_timeout or Arbiter.TRUST
         history.voted_for, history.device_interrupted_at = arbiter.voted_for, arbiter.interrupted_at
         for nodeid, node in self.network.nodes.items():
             node.is_corosync = nodeid in history.corosync

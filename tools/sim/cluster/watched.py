@@ -29,6 +29,7 @@ from aisexec_tools.sim.cluster.history import (
     Synchronised,
     Transitional,
 )
+from aisexec_tools.sim.cluster.ledger_snapshot import LEDGER, snapshot_of
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
@@ -228,9 +229,12 @@ class WatchedExecutive(Executive):
         self.hold("in step")
 
     def hold(self, moment: str) -> None:
-        """Record a snapshot of each service that this run's clients use."""
-        for service in self.node.world.services:
-            held = take_snapshot(self, service)
+        """Record a snapshot of each service that this run's clients use, and at rest of the ledger."""
+        snapshots = {service: take_snapshot(self, service) for service in self.node.world.services}
+        ledger = self.services.get(Ledger.id)
+        if moment == "rest" and isinstance(ledger, Ledger) and ledger.has_provider:
+            snapshots[LEDGER] = snapshot_of(ledger)
+        for service, held in snapshots.items():
             if held is not None:
                 record = Snapshot(0.0, self.node.incarnation, service, moment, self._installed, held)
                 self.emit(Event(Notebook.id, (record,)))  # type: ignore[arg-type]

@@ -37,7 +37,7 @@ from aisexec.turn import polling
 from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
-from aisexec_tools.sim.plans.ledger_faults import never_waits
+from aisexec_tools.sim.plans import ledger_faults
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.registry import SERVICES
 
@@ -45,6 +45,7 @@ MUTATIONS = Mutations()
 mutation = MUTATIONS.add
 for _service in SERVICES.values():
     MUTATIONS.update(_service.mutations)
+MUTATIONS.update(ledger_faults.MUTATIONS)
 
 
 def _visited_by(change: Callable[[Core, wire.OrfToken], wire.OrfToken]) -> Patches:
@@ -585,7 +586,7 @@ def _dead_vote() -> Patches:
 @mutation("device-vote-unnoticed", "lost nodes that may have had the device's vote are not awaited",
           "one active", "lock exclusion", profile="amf")  # fmt: skip
 def _device_vote_unnoticed() -> Patches:
-    return never_waits()
+    return ledger_faults.never_waits()
 
 
 @mutation("device-older-part-wins", "an older partition with the quorum device's vote may win",

@@ -74,6 +74,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "corosync": (1, "NODE: the node runs corosync for the whole run: it votes, but has no AIS services"),
     "votes": (2, "NODE COUNT: the node has COUNT votes for the whole run"),
     "token": (2, "NODE FACTOR: scale the token and consensus timeouts (1 to 10) from the node's next start"),
+    "tie-breaker": (2, "NODE lowest|highest: change the tie breaker in the node's file"),
     "own-files": (0, ": every node uses its own amf.conf for the whole run, even if the files differ"),
     "configure": (2, "NODE FACTOR: scale the timeouts in the node's file (0.2 to 1); 0 makes it invalid"),
     "edit": (2, f"NODE EDITION: replace the node's amf.conf with one of {', '.join(EDITIONS)}"),
@@ -160,6 +161,8 @@ class Votes:
     """1 if the device's arbiter decides as corosync-qnetd does. Otherwise it moves its vote more often."""
     unlisted: float = 0.0
     """1 if corosync.conf has no nodelist, so that the nodes learn each other's addresses."""
+    device_timeout: float = 0.0
+    """The seconds for which a device keeps its vote without the arbiter, which may move it sooner; or 0."""
 
     def with_drawn_arbiter(self, seed: int) -> Votes:
         """Return a copy with either kind of arbiter, drawn from a random source of its own."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from math import inf
 from typing import Any
 
+from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
@@ -217,6 +218,15 @@ class StepRunner:
             raise ValueError(f"FACTOR must be between 1 and {TOKEN_FACTOR_MAX:g}")
         return lambda: node.scale_token(factor)
 
+    def _tie_breaker(self, step: Step) -> Callable[[], None]:
+        node, choice = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        if node.options.quorum.tie_breaker is TieBreaker.NONE:
+            raise ValueError("tie-breaker needs a cluster that has one: add 'quorum tie_breaker=1'")
+        breaker = {"lowest": TieBreaker.LOWEST, "highest": TieBreaker.HIGHEST}.get(choice)
+        if breaker is None:
+            raise ValueError("the tie breaker must be lowest or highest")
+        return lambda: node.set_tie_breaker(breaker)
+
     def _own_files(self, step: Step) -> Callable[[], None]:
         for node in self.network.nodes.values():
             node.uses_own_file = True  # now, so that it precedes the starts at time 0
@@ -350,6 +360,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "corosync": StepRunner._for_whole_run,
     "votes": StepRunner._for_whole_run,
     "token": StepRunner._token,
+    "tie-breaker": StepRunner._tie_breaker,
     "own-files": StepRunner._own_files,
     "edit": StepRunner._edit,
     "reload": StepRunner._reload,

@@ -34,7 +34,7 @@ from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger.decision import Claim
 from aisexec_ipc.layouts.amf import HaState
-from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease
+from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease, trusts_the_table
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("amf")
@@ -49,6 +49,11 @@ def _amf_no_lease() -> Patches:
 @mutation("amf-quorum-ignored", "every partition starts services", "one active")
 def _amf_quorum_ignored() -> Patches:
     return [(Takeover, "claim", Claim.EVERYTHING)]
+
+
+@mutation("amf-table-as-report", "a ring keeps the services that its table shows", "one active")
+def _amf_table_as_report() -> Patches:
+    return trusts_the_table()
 
 
 @mutation("amf-forgets-groups", "a group is not rescheduled after a unit fails", "failover repairs")

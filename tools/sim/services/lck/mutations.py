@@ -6,13 +6,12 @@ from aisexec.services.base import lease
 from aisexec.services.data.lck import engine, outbox, quarantine, relocks
 from aisexec.services.data.lck.leaving import Leaving
 from aisexec.services.data.lck.numbers import Numbers
-from aisexec.services.data.lck.quarantine import Quarantine
 from aisexec.services.data.lck.requests import Requests
 from aisexec.services.data.lck.table import Table
 from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.jobs import Job
-from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, never_waits, no_lease
+from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, never_waits, no_lease, trusts_the_table
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.lck.program import LckProgram
 
@@ -35,14 +34,19 @@ def _lck_quorum_ignored() -> Patches:
     return [(Decision, "claim", lambda self, use: Claim.EVERYTHING)]
 
 
-@mutation("lck-never-safe", "locks are granted without safe delivery", "lock exclusion")
+@mutation("lck-never-safe", "locks are granted without safe delivery", "lock numbers")
 def _lck_never_safe() -> Patches:
     return [(outbox, "SAFE", frozenset())]
 
 
-@mutation("lck-uncontested", "requests of lost nodes are not quarantined", "lock exclusion")
-def _lck_uncontested() -> Patches:
-    return [(Quarantine, "withholds", lambda self, lock, now: False)]
+@mutation("lck-joins-empty", "a node that joins keeps its own empty table", "lock exclusion")
+def _lck_joins_empty() -> Patches:
+    return [(Table, "replace", lambda self, resources: None)]
+
+
+@mutation("lck-table-as-report", "a ring passes on the locks that its table shows", "lock exclusion")
+def _lck_table_as_report() -> Patches:
+    return trusts_the_table()
 
 
 @mutation("lck-waits-for-nothing", "a ring with quorum never resumes granting", "lock progress")
