@@ -180,7 +180,8 @@ class Ledger(Service):
     def _decide(self) -> Decision:
         facts = self.facts
         self._record_times(facts.nodeid, facts.services.times)
-        facts.fenceable = self.fences.with_device(one.nodeid for one in facts.memory.waits)
+        has_device = self.fences.fencing.config.has_device
+        facts.fenceable = frozenset(one.nodeid for one in facts.memory.waits if has_device(one.nodeid))
         decision = decide(facts, self.context.now)
         if decision.term is not None:  # neither a reload nor a later term takes a release back
             waits = tuple(one.wait for one in decision.absences.values())

@@ -192,7 +192,7 @@ class Facts:
     times: dict[int, StopTimes] = field(default_factory=dict)
     """What each node has announced. The ledger file keeps the longest time of each."""
     fenceable: frozenset[int] = frozenset()
-    """The nodes that have a fence device."""
+    """The absent nodes that have a fence device. A node that configures no fencing has to assume all."""
     lineage: int = 0
     """Changes with each term, unless this node is a witness of the term that it continues."""
     is_quorate: bool = False
