@@ -144,5 +144,5 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
         _check(charters := Charters(file.charters, file.is_doubted))
         _check_32_bits(stop_ms for _, stop_ms in file.stop_ms)
         return charters.with_charters(()), dict(file.stop_ms), False
-    except _INVALID as error:
+    except (LookupError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None

@@ -63,7 +63,10 @@ class Explanations:
         if not context.options.votequorum:
             return []
         if decision.term is None:
-            return [(context.quorate and not decision.is_deciding and self._lacking()) or "quorum"]
+            if not context.quorate or decision.is_deciding:
+                return ["quorum"]
+            coordinator = min(self._facts.ring.peers, default=context.nodeid)
+            return [self._lacking() or f"quorum on {fences.name_of(coordinator)}"]
         waits = [self.describe_wait(nodeid, use) for nodeid in decision.awaited(use)]
         if not decision.may_hold:
             waits.append(f"all nodes to add {fences.name_of(context.nodeid)} to their nodelist")

@@ -83,7 +83,7 @@ def test_file_of_format_1_keeps_the_longer_of_stop_time_and_watchdog():
 
 
 def test_file_of_a_later_format_is_refused_with_the_reason():
-    with pytest.raises(ValueError, match="it has format 3, and this release reads formats 1 and 2"):
+    with pytest.raises(ValueError, match=r"^it has format 3, and this release reads formats 1 and 2"):
         codec.decode_file(FORMAT_2.replace(b'"format": 2', b'"format": 3'), 1)
 
 

@@ -121,7 +121,9 @@ class Commands:
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
             if service.next_step and not service.next_step.startswith(SEE_WHY):
                 lines.append(f"Next step: {service.next_step}")
-        waits = self._ledger.explain.waiting_for(Use.SERVICES)
+        unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
+        waits = [f"{one} to stop or report the services that it may still run; see its log" for one in unsure]
+        waits += self._ledger.explain.waiting_for(Use.SERVICES)
         lines += [f"Waiting for {what}." for what in waits]
         self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, lines))
 
