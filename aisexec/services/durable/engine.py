@@ -21,6 +21,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
+from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
 from aisexec.services.durable import codec
 from aisexec.services.durable.agreement import Agreement
 from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
@@ -169,6 +170,11 @@ class Durable(Service):
         self._publish(AWAITED_KEY, "")
         self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
+        for key in VOTER_KEYS:  # votes can change without a reload, and the journals have to record them
+            self.context.map.track(key, self._on_voters_changed, prefix=True)
+
+    def _on_voters_changed(self, change: Change) -> None:
+        self.context.call_later(0.0, self._send_status)  # votequorum has yet to count the votes again
 
     def _publish(self, key: str, value: str) -> None:
         if self.context.map.get(key) != text(value):
