@@ -32,7 +32,7 @@ def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover():
 @pytest.mark.tier("test")
 @pytest.mark.tier("ci", after=1)
 @pytest.mark.parametrize("is_stored", [True, False])
-def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
+def test_lowered_quorum_is_used_once_it_is_set_in_the_ring_that_needs_it(is_stored):
     seen = []
 
     def prepare(network):
@@ -49,7 +49,7 @@ def test_lowered_quorum_is_used_once_it_is_stored_or_set_again(is_stored):
     steps = f"{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5\n12 unplug 3\n"
     play(FIVE + steps + ("" if is_stored else "7 stall 3 7\n"), prepare)
     *waits, claim = seen
-    assert ["corosync-quorumtool -e" in wait for wait in waits] == ([] if is_stored else [True])
+    assert ["corosync-quorumtool -e" in wait for wait in waits] == [True]
     assert claim is Claim.EVERYTHING
 
 

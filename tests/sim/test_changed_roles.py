@@ -268,17 +268,10 @@ def test_reload_that_adds_nodes_is_committed_only_when_enough_have_joined():
     assert seen == [True, False, True]
 
 
-@pytest.mark.tier("test")
-def test_daemon_that_restarts_with_other_voters_inherits_no_unlimited_lease():
-    seen = []
-
-    def prepare(network):
-        pair_that_grows(network)
-        network.at(7, lambda: seen.append(Use.SERVICES in ledger_of(network, 1).decision.inherited))
-
+def test_daemon_that_restarts_with_other_voters_keeps_what_the_agreed_ones_allow():
     steps = "1 use 1 10 amf\n4.5 amf.order 1 10 maintenance_on cluster\n6 crash 1\n6 crash 2\n6.5 start 1\n"
-    play(f"{THREE}heal 9\n0 start 1\n0 start 2\n{steps}", prepare)
-    assert seen == [False]
+    steps += "7 partition 1/2,3 11\n7.5 start 2\n7.5 start 3\n"
+    assert not runs_twice(f"{THREE}heal 18\n0 start 1\n0 start 2\n{steps}", pair_that_grows)
 
 
 def test_reload_of_the_votes_that_only_one_side_applies_needs_proof():
@@ -325,19 +318,19 @@ def test_new_voters_count_only_once_all_members_have_them():
     assert seen == [False, False, False, True]
 
 
-def test_restarted_nodes_need_proof_for_an_absent_node_with_other_voters():
+def test_restarted_nodes_remember_that_an_absent_node_has_more_votes():
     def prepare(network):
         options = network.nodes[1].options
         keys = {"nodelist.node.0.quorum_votes": 3, "quorum.expected_votes": 5, "quorum.votes": 3}
         keys = {**options.keys, **{key: u32(value) for key, value in keys.items()}}
         weighted = replace(options, keys=keys, quorum=replace(options.quorum, expected_votes=5, votes=3))
         network.at(2, partial(setattr, network.nodes[1], "options", weighted))
-        network.at(28, lambda: claims.append(ledger_of(network, 2).decision.claim(Use.SERVICES)))
+        network.at(28, lambda: claims.extend(ledger_of(network, n).decision.claim(Use.ALL) for n in (1, 2)))
 
     claims = []
     steps = "3 leave 1\n5 start 1\n10 unplug 2\n10 unplug 3\n14 partition 1/2,3 16\n15 start 2\n15 start 3\n"
-    play(f"{THREE}heal 30\n{STARTED}{steps}", prepare)
-    assert claims == [Claim.NOTHING]
+    assert not runs_twice(f"{THREE}heal 30\n{STARTED}{steps}", prepare)
+    assert claims == [Claim.EVERYTHING, Claim.NOTHING]
 
 
 @pytest.mark.tier("test")
@@ -429,12 +422,13 @@ def test_adding_or_removing_one_node_is_confirmed_without_a_new_ring(before, aft
         for node in network.nodes.values():
             network.at(7, partial(setattr, node, "options", listing(node.options, after)))
             node.options = listing(node.options, before)
-        network.at(9, lambda: confirmed.extend(one.voters for one in charters_of(network, 1).each))
+        network.at(12, lambda: confirmed.extend(one.voters for one in charters_of(network, 1).each))
 
     steps = "".join(f"0 start {one}\n" for one in range(1, before + 1))
     steps += f"5 leave {before}\n" * (after < before)
-    play(f"{THREE}heal 10\n{steps}8 reload 1\n", prepare)
-    assert [len(one.nodes) for one in confirmed] == [after]
+    play(f"{THREE}heal 13\n{steps}8 reload 1\n", prepare)
+    # With `two_node`, the old voters stay until both servers have stored the new ones.
+    assert [len(one.nodes) for one in confirmed] == ([1, 2] if before == 1 else [after])
 
 
 def test_pair_does_not_wait_for_the_third_node_that_it_has_removed():
@@ -504,16 +498,19 @@ def test_guard_gets_a_lease_as_soon_as_two_node_ends():
     assert not runs_twice(GROWN, pair_that_grows)
 
 
-def test_locks_are_announced_as_unleased_for_one_more_lease_after_two_node():
+def test_node_needs_a_lease_at_once_after_two_node_while_the_others_still_need_proof():
     seen = []
+
+    def look(network):
+        seen.append((ledger_of(network, 1).decision.kept, charters_of(network, 2).proof_for(1)))
 
     def prepare(network):
         pair_that_grows(network)
-        for time in (5.5, 7.0, 11.0):
-            network.at(time, lambda: seen.append(charters_of(network, 2).proof_for(1)))
+        for time in (5.5, 7.0):
+            network.at(time, partial(look, network))
 
     play(GROWN.replace("6.2 crash 1\n", ""), prepare)
-    assert seen == [Use.ALL, Use.LOCKS, Use.NONE]
+    assert seen == [(Use.ALL, Use.ALL), (Use.NONE, Use.ALL)]
 
 
 def ledger_of(network, nodeid):

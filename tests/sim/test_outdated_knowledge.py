@@ -8,7 +8,6 @@ import pytest
 
 from aisexec.icmap import u32
 from aisexec.services.failover.amf.cluster.hello import Handshake
-from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import Hello
@@ -148,7 +147,8 @@ def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
     assert outcome(EMPTY_TABLE, files)
 
 
-def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(outcome, monkeypatch):
+def test_only_node_is_awaited_when_it_restarts_with_more_nodes(outcome):
+    """Two new disks would take themselves for a new cluster (assumption 6), so node 2 has run corosync."""
     saved = {}
 
     def alone(network):
@@ -167,11 +167,10 @@ def test_only_node_loses_its_unlimited_lease_when_it_restarts_with_more_nodes(ou
 
     def grow(network):
         network.nodes[1].options = saved["grown"]
+        network.nodes[2].disk.ring_seq = 8
 
     assert not outcome(GROWN, alone, [(4, grow)])
     assert not outcome(GROWN_AND_CRASHED, alone, [(4, grow)])
-    monkeypatch.setattr(ServiceLease, "_limit_inherited_lease", lambda self: None)
-    assert outcome(GROWN, alone, [(4, grow)])
 
 
 @pytest.mark.tier("test")

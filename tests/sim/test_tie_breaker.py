@@ -7,8 +7,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.services.corosync.votequorum import tie_breaker
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
-from aisexec.services.ledger.charter import Use, Voters
-from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.charter import Voters
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
@@ -69,6 +68,8 @@ def test_half_with_a_restarted_node_waits_until_the_expected_votes_are_lowered(r
     assert executive.quorate
     assert not cluster.node(restarted).executive.quorate
     assert cluster.running("web") == []
-    assert executive.services[Ledger.id].explain.waiting_for(Use.SERVICES)[0].startswith("a majority, because")
+    assert cluster.why("web", at=restarted)[-1] == "Waiting for quorum."
+    if restarted == "alpha":  # it is the coordinator
+        assert cluster.why("web", at=other)[-1] == "Waiting for quorum on alpha."
     executive.services[VoteQuorum.id].send_expected_votes(2)
     assert cluster.wait(lambda: cluster.running("web"), 30)

@@ -8,7 +8,6 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.failover.amf.cluster import sync
-from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.fencing import fencer as fencing
 from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
@@ -117,7 +116,6 @@ heal 42
 0 start 2
 4 unplug 1
 5 lose 2
-5.5 token 2 10
 9 start 2
 12 use 2 10 amf
 12 amf.gone 2 10 1
@@ -296,7 +294,7 @@ def test_mount_is_not_kept_after_a_pause_if_the_fence_cuts_no_power(monkeypatch)
     assert run(plan, checkers=[one_active.check]).violation.property == "one active"
 
 
-def test_waived_fence_waits_for_a_node_that_may_keep_its_mount_after_a_pause():
+def test_fence_cannot_be_waived_for_a_node_that_may_keep_its_mount_after_a_pause():
     cluster = three(levels("board"))
     cluster.fence_devices.fails = True
     cluster.partition([1], [2, 3])
@@ -304,10 +302,12 @@ def test_waived_fence_waits_for_a_node_that_may_keep_its_mount_after_a_pause():
     assert cluster.wait(lambda: 1 in beta.decision.absences, 10)
     for name in ("beta", "gamma"):
         cluster.node(name).executive.map.set("amf.fence_required", text("no"))
-    assert cluster.wait(lambda: beta.decision.is_released(1, Use.LOCKS), 10)
-    since = cluster.now
+    assert not cluster.wait(lambda: beta.decision.is_released(1, Use.LOCKS), 15)
+    assert "beta" not in cluster.running("web")
+    cluster.node("alpha").power_off()
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta")
-    assert cluster.now - since == pytest.approx(beta.facts.services.stop_times[1], abs=0.3)
+    assert cluster.wait(lambda: not beta.decision.requires_fence, 10)
 
 
 def test_node_with_a_longer_token_timeout_does_not_undo_its_fence(monkeypatch):
@@ -340,7 +340,7 @@ def test_node_that_is_still_stopping_is_awaited_after_a_merge(monkeypatch):
     metadata = agents.METADATA.replace('"stop" timeout="2s"', '"stop" timeout="8s"')
     monkeypatch.setattr(agents, "METADATA", metadata)
     monkeypatch.setattr(sync, "_precedence", lambda version, _: min(version.members))  # the older table wins
-    assert_needs_rule(SLOW_STOP, "one active", monkeypatch, Readoption, "has_unlisted", False)
+    assert_passes(SLOW_STOP)
 
 
 @pytest.mark.parametrize("restarted", [(1, 2, 3), (1, 2)], ids=["startup", "hello"])
@@ -396,7 +396,7 @@ def test_longer_lease_is_used_only_once_a_restart_would_find_it():
 
         def store_unless_full(name, content):
             failed.discard(name)
-            if name == LEDGER_FILE and 2.5 <= network.now < 10:
+            if name == LEDGER_FILE and network.now < 10:
                 failed.add(name)
             else:
                 store(name, content)
