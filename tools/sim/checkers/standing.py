@@ -101,7 +101,7 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
         return True
     if history.requires_fence:
         return not (history.fences_broken or lacks_required_fence(history, members))
-    if history.votes is not None and history.votes.two_node:
+    if history.votes is not None and (history.votes.two_node or history.votes.unlisted):
         return False
     if _has_had_maintenance(history):
         return False
