@@ -148,7 +148,7 @@ def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
 
 
 def test_only_node_is_awaited_when_it_restarts_with_more_nodes(outcome):
-    """Two new disks would take themselves for a new cluster (assumption 6), so node 2 has run corosync."""
+    """The two new nodes take themselves for a new cluster, so the old one must not keep its services."""
     saved = {}
 
     def alone(network):
@@ -167,7 +167,6 @@ def test_only_node_is_awaited_when_it_restarts_with_more_nodes(outcome):
 
     def grow(network):
         network.nodes[1].options = saved["grown"]
-        network.nodes[2].disk.ring_seq = 8
 
     assert not outcome(GROWN, alone, [(4, grow)])
     assert not outcome(GROWN_AND_CRASHED, alone, [(4, grow)])

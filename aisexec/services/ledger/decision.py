@@ -108,15 +108,17 @@ class Decision(NamedTuple):
 def decide(facts: Facts, now: float) -> Decision:
     """Return what this node may do."""
     ring, memory, charters, here = facts.ring, facts.memory, facts.memory.charters, facts.nodeid
+    # A node may always give up more than its charters demand. Nodes that its file adds may know of none.
+    by_wish = charters if facts.wish is None else Charters((facts.wish,))
     decision = Decision(
         is_deciding=not ring.is_decided,
         accepts_commands=ring.has_term,
         lineage=facts.lineage,
         lease=charters.own_lease,
         may_hold=charters.lists(here),
-        kept=charters.kept_by(here),
-        unleased=charters.unleased_for(here),
-        inherited=charters.ever_unleased_for(here),
+        kept=charters.kept_by(here) & by_wish.kept_by(here),
+        unleased=charters.unleased_for(here) & by_wish.unleased_for(here),
+        inherited=charters.ever_unleased_for(here) & by_wish.ever_unleased_for(here),
         requires_fence=requires_fence(facts),
         is_fenced_first=all(one.requires_fence for one in charters.each),
     )

@@ -179,6 +179,7 @@ class Ledger(Service):
 
     def _decide(self) -> Decision:
         facts = self.facts
+        facts.wish = replace(self._wish, unleased=(facts.nodeid,) * facts.services.wants_unleased)
         self._record_times(facts.nodeid, facts.services.times)
         has_device = self.fences.fencing.config.has_device
         facts.fenceable = frozenset(one.nodeid for one in facts.memory.waits if has_device(one.nodeid))
@@ -220,7 +221,7 @@ class Ledger(Service):
     def _status(self) -> Status:
         facts, options = self.facts, self.context.options
         status = Status(
-            replace(self._wish, unleased=(facts.nodeid,) * facts.services.wants_unleased),
+            facts.wish,
             0 if options.addresses else options.quorum.expected_votes,
             self.fences.fencing.config.is_configured,
             facts.times[facts.nodeid],

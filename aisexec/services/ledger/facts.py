@@ -189,6 +189,8 @@ class Facts:
     memory: Memory
     ring: Ring = field(default_factory=Ring)
     services: Services = field(default_factory=Services)
+    wish: Charter | None = None
+    """The charter that this node's configuration and maintenance call for now."""
     times: dict[int, StopTimes] = field(default_factory=dict)
     """What each node has announced. The ledger file keeps the longest time of each."""
     fenceable: frozenset[int] = frozenset()
