@@ -21,6 +21,7 @@ from libais import ckpt, cpg, errors, lck, msg
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.released import BUILD_TIMEOUT, FIRST, REFUSED, released
@@ -251,6 +252,66 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         node.kill()
     cluster.start()
     check_checkpoint(cluster, b"after a crash of all nodes")
+
+
+def old_pair(new_cluster: NewCluster, notes: Path, fence: Fence) -> Cluster:
+    """Start two servers of the previous release, with a fence device and one service."""
+    totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum", "two_node": 1}
+    cluster = new_cluster("aa", Settings("knet", totem, quorum, extra=fence.section, checkout=released()))
+    notes.touch()
+    for node in cluster.nodes.values():
+        run = f"{sys.executable} -I -S {ACTIVE} {notes}"
+        (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
+    cluster.start()
+    wait_until(notes.read_text, TIMEOUT, "the service starts")
+    return cluster
+
+
+def upgrade_node(cluster: Cluster, nodeid: int) -> None:
+    """Stop a node cleanly, start it with this release, and check that all nodes get locks."""
+    cluster[nodeid].signal(signal.SIGTERM)
+    cluster[nodeid].wait()
+    cast(AisexecNode, cluster[nodeid]).install(None)
+    cluster.start()
+    for node in cluster.nodes.values():
+        with inside(node), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("free", TIMEOUT):
+            pass
+
+
+def starts(notes: Path) -> list[str]:
+    return [line.split()[0] for line in notes.read_text().splitlines()]
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+@pytest.mark.parametrize("order", [(1, 2), variant((2, 1))])
+def test_two_servers_upgrade_without_a_fence(
+    new_cluster: NewCluster, tmp_path: Path, order: tuple[int, int]
+) -> None:
+    notes, fence = tmp_path / "notes", Fence(tmp_path)
+    cluster = old_pair(new_cluster, notes, fence)
+    for nodeid in order:
+        upgrade_node(cluster, nodeid)
+        wait_until(lambda: starts(notes)[-1] == "begins", TIMEOUT, notes.read_text)
+    assert (fence.off, "twice" in starts(notes)) == ([], False)
+    before = starts(notes)
+    cluster[order[0]].kill()  # the service has moved to the node that was upgraded first
+    wait_until(lambda: starts(notes).count("begins") > before.count("begins"), TIMEOUT, notes.read_text)
+    assert (fence.off, "twice" in starts(notes)) == ([f"node{order[0]}"], False)
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_maintenance_survives_the_upgrade(new_cluster: NewCluster, tmp_path: Path) -> None:
+    notes, fence = tmp_path / "notes", Fence(tmp_path)
+    cluster = old_pair(new_cluster, notes, fence)
+    aisctl = [sys.executable, "-m", "aisexec_tools.aisctl"]
+    cluster[1].run([*aisctl, "maintenance", "on"])
+    for nodeid in (1, 2):
+        upgrade_node(cluster, nodeid)
+    assert "maintenance" in cluster[2].popen([*aisctl, "status"]).communicate(timeout=TIMEOUT)[0]
+    cluster[2].run([*aisctl, "maintenance", "off"])
+    assert (starts(notes), fence.off) == (["begins"], [])
 
 
 def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) -> Cluster:
