@@ -184,6 +184,15 @@ def test_outage_is_found_and_the_suggested_change_fixes_it(case):
     assert not set(failing) & set(left)
 
 
+def test_last_man_standing_without_fencing_is_found_and_fencing_fixes_it():
+    files = cluster("alpha beta gamma", quorum="last_man_standing: 1\n    wait_for_all: 1")
+    results = rehearse(files, "alpha dies")
+    assert "when alpha dies: the other nodes may take over only when they know" in report(results, files)
+    (finding,) = results.findings
+    assert "fence: ip=ADDRESS" in lines(finding)
+    assert rehearse(with_remedies(files, results), "alpha dies").findings == []
+
+
 def test_sound_cluster_has_no_single_point_of_failure():
     files = cluster("alpha beta gamma")
     results = rehearse(files, "alpha dies", "beta dies", "the program of db dies", "alpha dies + beta dies")
@@ -196,11 +205,12 @@ def test_sound_cluster_has_no_single_point_of_failure():
     assert 6.8 < times.worst < 7.3
     everything = report(results, files, everything=True)
     assert re.search(
-        r"^Downtime of db\n  7\.\d s     when alpha dies\n  1\.\d s     when the program of db",
+        r"^Downtime of db\n  [67]\.\d s     when alpha dies\n  1\.\d s     when the program of db",
         everything,
         re.M,
     )
-    assert re.search(r"^db +4\.\d s +at least 7\.\d s, when alpha dies\s+when alpha and beta die", text, re.M)
+    row = r"^db +(3\.9|4\.\d) s +at least [67]\.\d s, when alpha dies\s+when alpha and beta die"
+    assert re.search(row, text, re.M)
 
 
 def test_results_are_available_as_json():

@@ -12,7 +12,10 @@ from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.fencing.fence_agents import UNFENCING
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.core import State
+from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity
 from aisexec_tools.sim.cluster.history import Delivered, Notified, Record
 from aisexec_tools.sim.cluster.network import Network
@@ -38,6 +41,7 @@ class Cause(Enum):
     NETWORK = "the nodes cannot reach each other, and no client can reach them"
     QUORUM = "the remaining nodes have no quorum"
     PEER = "the other node cannot know whether it is powered off"
+    PROOF = "the other nodes may take over only when they know that it is powered off"
     FENCE = "it cannot be fenced"
     PLACEMENT = "it is not allowed to run on the remaining nodes"
     PROGRAM = "its program does not run"
@@ -163,6 +167,10 @@ class RehearsedCluster(Network):
             return Cause.FENCE
         if self.subject.two_node and len(amf.table.present) < len(self.nodes):
             return Cause.PEER
+        awaited = cast("Ledger", best.executive.services[Ledger.id]).decision.awaited(Use.SERVICES)
+        is_held_back = not all(map(amf.table.permits, self.group(label).instances))
+        if is_held_back and Release.OPERATOR in map(amf.health.release_of, awaited):
+            return Cause.PROOF
         if not amf.table.may_assign:
             return Cause.QUORUM
         if not any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes):

@@ -71,8 +71,11 @@ class Remedies:
             yield Remedy((Edit(expected, "", replaces=True),), "the votes in the nodelist are used instead")
         yield from self._device(finding)
         if not kinds & CABLES:
-            lines = "last_man_standing: 1\nwait_for_all: 1"
-            yield Remedy(self._in_section("quorum", lines), "helps only if nodes fail one at a time")
+            edits = self._in_section("quorum", "last_man_standing: 1\nwait_for_all: 1")
+            note = "helps only if nodes fail one at a time"
+            if fence := next(self._fence(finding), None):  # with this setting, no lease allows a takeover
+                edits, note = (*edits, *fence.edits), f"{note}; {fence.note}"
+            yield Remedy(edits, note)
 
     def _partner(self, finding: Finding) -> Iterator[Remedy]:
         yield from self._fence(finding)
@@ -288,6 +291,7 @@ _BY_CAUSE: Final[Mapping[Cause, Callable[[Remedies, Finding], Iterator[Remedy]]]
     Cause.NETWORK: Remedies._link,
     Cause.QUORUM: Remedies._quorum,
     Cause.PEER: Remedies._partner,
+    Cause.PROOF: Remedies._fence,
     Cause.FENCE: Remedies._trust_lease,
     Cause.PLACEMENT: Remedies._places,
     Cause.PROGRAM: Remedies._program,
