@@ -314,6 +314,23 @@ def test_maintenance_survives_the_upgrade(new_cluster: NewCluster, tmp_path: Pat
     assert (starts(notes), fence.off) == (["begins"], [])
 
 
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_free_locks_are_granted_while_an_old_node_is_stopped(new_cluster: NewCluster) -> None:
+    settings = Settings(quorum={"provider": "corosync_votequorum"}, checkout=released())
+    cluster = new_cluster("aaa", settings)
+    cast(AisexecNode, cluster[1]).install(None)
+    for node in cluster.nodes.values():
+        (node.directory / "amf.conf").write_text("service job {\n    run = /bin/sleep 1000\n}\n")
+    cluster.start()
+    cluster[2].log.wait_for("job on node2: standby", TIMEOUT)
+    cluster[2].signal(signal.SIGTERM)
+    cluster[2].wait()
+    cluster.wait_formed((1, 3))
+    for nodeid in (1, 3):
+        with inside(cluster[nodeid]), lck.Handle() as locks, locks.exclusive("free", TIMEOUT) as lock:
+            assert lock.number > 0
+
+
 def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) -> Cluster:
     totem = {"token": 1000, "token_coefficient": 0}
     cluster = new_cluster("aaa", Settings("knet", totem, quorum={"provider": "corosync_votequorum"}))

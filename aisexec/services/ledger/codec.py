@@ -124,8 +124,8 @@ def encode_file(charters: Charters, stop_ms: dict[int, int]) -> bytes:
     return json.dumps(plain(contents)).encode() + b"\n"
 
 
-def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int, int], bool]:
-    """Return the charters, the stop times, and whether release 1.4.0 has left this node's services unleased.
+def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int, int], tuple[int, ...]]:
+    """Return the charters, the stop times, and the nodes whose services release 1.4.0 has left unleased.
 
     Its file has format 1, and no charter. Raise ValueError, with the reason, if the file is damaged.
     """
@@ -135,14 +135,16 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
             records = {int(one): record for one, record in saved["nodes"].items()}
             times = {one: max(r.get("stop_ms", 0), r.get("reset_ms", 0)) for one, r in records.items()}
             _check_32_bits(times.values())
-            wanted, relied = records.get(nodeid), saved["relied"]
-            is_unleased = all(one and "services" in one["unleased"] for one in (wanted, relied))
-            return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, is_unleased
+            _check_32_bits(records)
+            unleased = {one for one, r in records.items() if one > 0 and "services" in r["unleased"]}
+            if not (saved["relied"] and "services" in saved["relied"]["unleased"]):
+                unleased.discard(nodeid)  # the other nodes had not yet confirmed it
+            return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
         if saved["format"] != FILE_FORMAT:
             raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 and 2")
         file: LedgerFile = typed(LedgerFile, saved)
         _check(charters := Charters(file.charters, file.is_doubted))
         _check_32_bits(stop_ms for _, stop_ms in file.stop_ms)
-        return charters.with_charters(()), dict(file.stop_ms), False
+        return charters.with_charters(()), dict(file.stop_ms), ()
     except (LookupError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"a member is missing or has the wrong type ({error})") from None

@@ -199,7 +199,8 @@ class Ledger(Service):
             self._send(status)
         self._coordinate(decision)
         due = [decision.expires_at, self.fences.update(decision), *self._obeyed_at()]
-        for data in self.release_140.update(decision, status, is_synced=self._storage.is_synced):
+        off = self.fences.confirmed_off
+        for data in self.release_140.update(decision, status, off, is_synced=self._storage.is_synced):
             self._submit(data)
         if self._timer is not None:
             self._timer.cancel()

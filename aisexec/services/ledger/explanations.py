@@ -52,9 +52,15 @@ class Explanations:
         if decision.term is None and self._lacking():
             self._logged = ring.seq, None
             context.log(LOG_NOTICE, f"Starting and granting nothing: waiting for {self._lacking()}")
-        elif decision.term is not None and Use.LOCKS not in decision.settled:
+        elif decision.term is not None and (Use.LOCKS not in decision.settled or self._lasts(decision)):
             self._logged, waits = (ring.seq, decision.term), ", and for ".join(self.waiting_for(Use.LOCKS))
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
+
+    def _lasts(self, decision: Decision) -> bool:
+        """Return True if free locks wait for a node that neither time nor a fence will release."""
+        services, fences, absences = self._facts.services, self._fences, decision.absences
+        awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
+        return any(services.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
 
     def waiting_for(self, use: Use) -> list[str]:
         """Return what keeps this partition from granting or taking over, as phrases to follow "waiting for".

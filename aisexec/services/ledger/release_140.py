@@ -55,7 +55,7 @@ _ABSENCE: Final = struct.Struct("<Ii5B")
 _TERM_MESSAGE: Final = struct.Struct("<2Q13I")
 _TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
-_HAS_COMPLETE_TABLES, _KEPT_DEVICE_VOTE, _IS_TWO_NODE = 4, 8, 32
+_HAS_COMPLETE_TABLES, _KEPT_DEVICE_VOTE, _IS_TWO_NODE, _HAS_OLD_VOTERS = 4, 8, 32, 128
 _FENCE, _FENCE_REQUIRED, _TAKEOVER = 0x100, 0x200, 0x400
 """Flags of a record, beside its unleased uses. `_TAKEOVER` is multiplied by a `Use`."""
 
@@ -64,6 +64,8 @@ class _Witness(NamedTuple):
     term: TermId
     has_complete_tables: bool
     kept_device_vote: bool
+    voters: object
+    """A value that is equal for members with the same voters, or None if they have changed."""
 
 
 def _term_message(function: Function, term: TermId, *numbers: int, tail: bytes = b"") -> bytes:
@@ -93,6 +95,8 @@ class Release140:
         self._sent: object = None
         self._announcements = self._acknowledged = 0
         self._has_failed_stop = False
+        self._confirmed: set[int] = set()
+        """The nodes whose proof the old term has."""
 
     @property
     def is_needed(self) -> bool:
@@ -123,6 +127,11 @@ class Release140:
             return use
         return Use.ALL & ~Use.SERVICES if nodeid in self._facts.services.hosts else Use.ALL
 
+    @property
+    def leaving(self) -> Set[int]:
+        """The old members that have announced their leave. One that has no resource open omits locks."""
+        return self._context.previous_release & self._facts.ring.left.keys()
+
     # Sending.
 
     def hellos(self, hello: Hello) -> list[bytes]:
@@ -135,7 +144,7 @@ class Release140:
         if not self.is_needed:
             return [data]
         wrapped = _term_message(Function.STORED, NO_TERM, tail=data)
-        if isinstance(message, ConfirmOff) and self._has_term:
+        if isinstance(message, ConfirmOff) and message.is_running and self._has_term:
             return [wrapped, _term_message(Function.CONFIRM_OFF, self._last_term, *message[1:])]
         return [wrapped]
 
@@ -162,8 +171,10 @@ class Release140:
         head = _HELLO.pack(ring.seq, *self._last_term, 0, bits, hello.stopping_ms, *sums, *map(len, lists), 0)
         return codec.with_header(Function.HELLO, head + b"".join(entry for one in lists for entry in one))
 
-    def update(self, decision: Decision, status: Status, *, is_synced: bool) -> Iterator[bytes]:
-        """Yield the old messages that are due."""
+    def update(
+        self, decision: Decision, status: Status, off: Set[int], *, is_synced: bool
+    ) -> Iterator[bytes]:
+        """Yield the old messages that are due. `off` are the nodes that have been confirmed off."""
         facts, ring = self._facts, self._facts.ring
         if not self._witnesses or decision.is_deciding:
             return
@@ -179,6 +190,10 @@ class Release140:
             self._acknowledged = self._announcements
             digest = _digest(voters(self._context))
             yield _term_message(Function.STORED, self._last_term, self._announcements, digest)
+        proven = {nodeid for nodeid in off if decision.has_left(nodeid, Use.ALL)} - self._confirmed
+        for nodeid in sorted(proven) if self._has_term else ():
+            self._confirmed.add(nodeid)
+            yield _term_message(Function.CONFIRM_OFF, self._last_term, nodeid, False)
         if self._has_term and status.has_failed_stop != self._has_failed_stop:
             self._has_failed_stop = status.has_failed_stop
             yield _term_message(Function.FAILED_STOP, self._last_term, status.has_failed_stop)
@@ -196,7 +211,10 @@ class Release140:
             raise AnomalyError(f"ledger hello of {len(data)} bytes announces {numbers[7]} records")
         if ring_seq == self._facts.ring.seq and not self._facts.ring.is_synchronised:
             flags = bool(bits & _HAS_COMPLETE_TABLES), bool(bits & _KEPT_DEVICE_VOTE)
-            self._witnesses[sender] = _Witness(TermId(term_seq, time), *flags)
+            votes_at = start + numbers[7] * _RECORD.size + numbers[8] * _ABSENCE.size
+            votes = data[votes_at : votes_at + numbers[9] * _VOTES.size]
+            same = None if bits & _HAS_OLD_VOTERS else (*numbers[:3], numbers[5], bits & _IS_TWO_NODE, votes)
+            self._witnesses[sender] = _Witness(TermId(term_seq, time), *flags, same)
         if sender in self._context.previous_release:
             records = _RECORD.iter_unpack(data[start : start + numbers[7] * _RECORD.size])
             own = next((one for one in records if one[0] == sender), (0,) * 14)
@@ -218,6 +236,9 @@ class Release140:
                 self._last_term = NO_TERM
 
     def _covers(self, nodes: Set[int]) -> bool:
+        known = {one.voters for one in self._witnesses.values()}
+        if len(known) > 1 or None in known:
+            return False
         with_device = all(self._witnesses[nodeid].kept_device_vote for nodeid in nodes)
         return voters(self._context).covers(nodes, with_device=with_device)
 
@@ -233,7 +254,7 @@ class Release140:
         is_old = sender in self._context.previous_release
         if function is Function.BEGIN_TERM and sender == min(self._witnesses):
             self._last_term = TermId(ring_seq, time) if ring.is_synchronised else NO_TERM
-            self._has_term, self._has_failed_stop = True, False
+            self._has_term, self._has_failed_stop, self._confirmed = True, False, set()
             self._announcements = self._acknowledged = 0
         elif function is Function.END_TERM and sender == min(self._witnesses):
             self._has_term = False

@@ -36,16 +36,17 @@ class Storage:
     def load(self, facts: Facts, wish: Charter) -> None:
         """Put the file's contents into the facts. A damaged file counts as a lost disk."""
         machine, here = self._context.machine, facts.nodeid
-        content, charters, stop_ms, is_unleased = machine.load(LEDGER_FILE), None, dict[int, int](), False
+        content, charters, stop_ms = machine.load(LEDGER_FILE), None, dict[int, int]()
+        unleased: tuple[int, ...] = ()
         try:
             if content:
-                charters, stop_ms, is_unleased = codec.decode_file(content, here)
+                charters, stop_ms, unleased = codec.decode_file(content, here)
         except ValueError as error:
             text = f"Ignoring the file {LEDGER_FILE} in the state directory: {error}"
             self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
         if charters is not None and machine.is_synced(LEDGER_FILE):
             self._written = charters, stop_ms
-        first = doubted(replace(wish, unleased=(here,) * is_unleased))
+        first = doubted(replace(wish, unleased=unleased))
         facts.memory = Memory(charters or first, has_had_state=bool(content) or not machine.has_new_disk)
         facts.times = {nodeid: StopTimes(one) for nodeid, one in stop_ms.items()}
 

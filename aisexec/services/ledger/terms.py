@@ -102,8 +102,13 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
     ring, charters = facts.ring, united(one.charters for one in memories.values())
     charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
     until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)
+    known = {one.nodeid: one.times for one in _joined(w for one in memories.values() for w in one.waits)}
+
+    def longest_stop(nodeid: int) -> StopTimes:
+        return _longest(facts.times.get(nodeid, StopTimes()), known.get(nodeid, StopTimes()))
+
     waits = [
-        Wait(nodeid, until, charters.proof_for(nodeid), _longest(facts.times.get(nodeid, StopTimes())))
+        Wait(nodeid, until, charters.proof_for(nodeid), longest_stop(nodeid))
         for nodeid in sorted(charters.nodes - ring.members)
     ]
     if any(one.expected_nodes for one in ring.statuses.values()):

@@ -402,13 +402,14 @@ class Lck(Service):
 
         With a quorum provider it is always sent, as the proof that this node holds nothing.
         """
-        here = self.context.nodeid
-        known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, self._send_leave)
-        if known or self._ledger.has_provider:
+        if self._ledger.has_provider or self.context.nodeid in self._nodes_with_opens():
             self._leaving.begin()
             return True
         return False
+
+    def _nodes_with_opens(self) -> set[int]:
+        return {key.nodeid for resource in self.table.resources.values() for key in resource.opens}
 
     def _send_leave(self) -> None:
         self._outbox.send(Leave(self.context.wall_time))
@@ -424,6 +425,9 @@ class Lck(Service):
         """Stop granting: from the transitional configuration on, members may deliver different messages."""
         if self._synchronised:
             self._unseen_grants += self.table.waiting
+            if leaving := self._ledger.release_140.leaving:
+                for nodeid in sorted(leaving - self._nodes_with_opens()):
+                    self._ledger.leave(nodeid, Use.LOCKS)
         self.table.is_granting = self._synchronised = self._lease.valid = False
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
@@ -503,8 +507,7 @@ class Lck(Service):
         self._unseen_grants = 0
         self.context.newest_quorum.observe(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
-        opened = {key.nodeid for resource in table.resources.values() for key in resource.opens}
-        self._lost, self._expiring = opened - table.present, set()
+        self._lost, self._expiring = self._nodes_with_opens() - table.present, set()
         self._logged_lost &= self._lost
         if not self._ledger.has_provider:
             for nodeid in sorted(self._lost):

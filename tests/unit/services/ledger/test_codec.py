@@ -64,17 +64,17 @@ def test_unknown_type_or_body_is_an_anomaly(rest):
 
 
 def test_file_of_format_2_opens_and_is_written_unchanged():
-    assert codec.decode_file(FORMAT_2, 1) == (CHANGING, {2: 5000}, False)
+    assert codec.decode_file(FORMAT_2, 1) == (CHANGING, {2: 5000}, ())
     assert codec.encode_file(CHANGING, {2: 5000}) == FORMAT_2
 
 
 @pytest.mark.parametrize(
-    ("content", "nodeid", "is_unleased"),
-    [(LEASED, 1, False), (IN_MAINTENANCE, 1, True), (IN_MAINTENANCE, 2, False), (IN_MAINTENANCE, 9, False)],
+    ("content", "nodeid", "unleased"),
+    [(LEASED, 1, ()), (IN_MAINTENANCE, 1, (1,)), (IN_MAINTENANCE, 2, (1,)), (IN_MAINTENANCE, 9, (1,))],
     ids=["leased", "maintenance", "other node", "unknown node"],
 )
-def test_file_of_format_1_has_no_charter_but_keeps_maintenance(content, nodeid, is_unleased):
-    assert codec.decode_file(content, nodeid) == (None, {1: 0, 2: 0, 3: 0}, is_unleased)
+def test_file_of_format_1_has_no_charter_but_keeps_maintenance(content, nodeid, unleased):
+    assert codec.decode_file(content, nodeid) == (None, {1: 0, 2: 0, 3: 0}, unleased)
 
 
 def test_file_of_format_1_keeps_the_longer_of_stop_time_and_watchdog():
