@@ -43,8 +43,8 @@ heal 12.0
 """
 
 
-@pytest.mark.tier("all", from_seed=3)
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.tier("all", from_seed=6)
+@pytest.mark.parametrize("seed", [1, 4, 6])
 def test_workers_compete_for_jobs_under_faults(seed: int) -> None:
     result = run(make_plan(seed, nodes=3, profile="jobs"))
     assert not result.failed, result.what
