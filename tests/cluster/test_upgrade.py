@@ -265,7 +265,7 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("commit", [FIRST, pytest.param(REFUSED, marks=pytest.mark.more)])
+@pytest.mark.parametrize("commit", [FIRST, pytest.param(REFUSED, marks=pytest.mark.tier("all"))])
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
     old = released(commit)
     cluster = mixed_cluster(new_cluster, old, [3])
