@@ -352,7 +352,7 @@ def test_the_manual_page_has_all_options_and_steps() -> None:
     plain = page.replace("\\-", "-")
     options = {option for action in build_parser()._actions for option in action.option_strings}
     assert [name for name in sorted(options - {"-h", "--help"}) if name not in plain] == []
-    steps = set(re.findall(r"^\.BI ([\w.]+) ", page, re.MULTILINE))
+    steps = set(re.findall(r"^\.TP\n\.BI? ([a-z][\w.-]*)(?: \"|$)", plain, re.MULTILINE))
     assert steps == VERBS.keys() - SERVICE_VERBS.keys()
     assert [f.name for f in fields(NetworkProfile) if f.name not in page] == []
 
