@@ -145,7 +145,7 @@ def decide(facts: Facts, now: float) -> Decision:
 
 
 def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:
-    """Return True if no rival term exists. Under a proof-only charter, a node that was lost may have one."""
+    """Return True if no other term exists. Under a proof-only charter, a node that was lost may have one."""
     return Use.DURABLE in clear or (Use.DURABLE in settled and not charters.is_proof_only)
 
 
