@@ -24,6 +24,7 @@ from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
+from tests.harness.power import lose_power
 from tests.harness.released import BUILD_TIMEOUT, FIRST, REFUSED, released
 from tests.harness.wait import wait_until
 
@@ -295,7 +296,7 @@ def test_two_servers_upgrade_without_a_fence(
         wait_until(lambda: starts(notes)[-1] == "begins", TIMEOUT, notes.read_text)
     assert (fence.off, "twice" in starts(notes)) == ([], False)
     before = starts(notes)
-    cluster[order[0]].kill()  # the service has moved to the node that was upgraded first
+    lose_power(cluster, cluster[order[0]])  # the service has moved to the node that was upgraded first
     wait_until(lambda: starts(notes).count("begins") > before.count("begins"), TIMEOUT, notes.read_text)
     assert (fence.off, "twice" in starts(notes)) == ([f"node{order[0]}"], False)
 
@@ -342,8 +343,9 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
     return cluster
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("commit", [FIRST, pytest.param(REFUSED, marks=pytest.mark.tier("all"))])
+@pytest.mark.parametrize("commit", [FIRST, REFUSED])
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
     old = released(commit)
     cluster = mixed_cluster(new_cluster, old, [3])
@@ -359,6 +361,7 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
     cluster = mixed_cluster(new_cluster, released(FIRST), [1, 2])

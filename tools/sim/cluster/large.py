@@ -60,6 +60,7 @@ def plan(nodes: int) -> Plan:
             "consensus": 1.2 * token,
             "send_join": 0.08,
         },
+        keys={"amf.fence": ""},  # a fence would power off the node that restarts
         heal=1e9,
         steps=tuple(Step(0.01 * n / nodes, "start", (str(n),)) for n in range(1, nodes + 1)),
     )
