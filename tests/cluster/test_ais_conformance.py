@@ -43,7 +43,7 @@ def node(program: str, rings: Rings, tmp_path: Path) -> Iterator[Node]:
         yield cluster[1]
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_errors_are_as_documented(program: str, node: Node) -> None:
     printed = node.run([compiled(program), str(node.pid)], timeout=60).splitlines()

@@ -178,7 +178,7 @@ class TestFencing:
         assert env.outage() < 3.5
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_failover_when_the_node_is_partitioned(env: WebCluster) -> None:
     """The node stops the program before another starts it, and the service does not fail back."""
     env.cluster.network.unplug(1)
@@ -191,7 +191,7 @@ def test_failover_when_the_node_is_partitioned(env: WebCluster) -> None:
     env.assert_answered("node1", "node2")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_failover_when_the_daemon_is_killed(env: WebCluster) -> None:
     env.nodes[1].kill()
     env.wait_for(lambda answer: answer.node == "node2")
@@ -231,7 +231,7 @@ def guard_of(executive: int) -> int:
     return int(guard)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_reload_removes_and_adds_services(env: WebCluster) -> None:
     for node in env.nodes.values():
         (node.directory / "amf.conf").unlink()

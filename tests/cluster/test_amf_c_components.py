@@ -98,7 +98,7 @@ def amf(places: list[int], text: str, tmp_path: Path) -> Iterator[AmfCluster]:
         yield amf
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_openais_quickstart_scenario(amf: AmfCluster, places: list[int]) -> None:
     """This follows QUICKSTART of OpenAIS 0.70.1, in which one of two units is active."""
     xa, xb = amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])

@@ -130,7 +130,7 @@ esac
 """
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_missing_unit_counts_as_stopped(pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "systemctl").write_text(SYSTEMCTL.replace("DIRECTORY", str(tmp_path)))
     (tmp_path / "systemctl").chmod(0o755)

@@ -97,7 +97,7 @@ def test_followers_separation_failback_and_disabled_services(tmp_path: Path) -> 
         assert (env.starts("db"), env.starts("off")) == (["node1", "node2"], [])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_renaming_the_active_node_restarts_nothing(tmp_path: Path) -> None:
     with started(tmp_path, web=["nodes = node1 node2"]) as env:
         nodes = env.cluster.nodes

@@ -79,7 +79,7 @@ def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
     wait_until(lambda: notified in env.file(1, "environment"), TIMEOUT, env.logs)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_isolated_primary_is_demoted_although_its_agent_refuses_to_stop_it(env: ServiceCluster) -> None:
     env.wait_for(1, 2, 3)
     env.cluster.network.unplug(1)
@@ -87,7 +87,7 @@ def test_isolated_primary_is_demoted_although_its_agent_refuses_to_stop_it(env: 
     wait_until(lambda: 1 not in env.states(), TIMEOUT, env.logs)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_stale_replica_is_promoted_only_with_the_flag(tmp_path: Path) -> None:
     need("aa")
     with Cluster("aa", tmp_path, Settings(totem={"token": 1000}, quorum={"two_node": 1})) as cluster:

@@ -34,7 +34,7 @@ def as_just_started(node: Node, monkeypatch: pytest.MonkeyPatch, hostname: str =
     monkeypatch.setattr(node, "command", lambda: command)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("transport", ["udpu", variant("udp"), "knet"])
 @pytest.mark.parametrize("hostname", ["", "node1"], ids=["by its address", "by its name"])
 def test_daemon_waits_for_its_address_after_boot(
@@ -86,7 +86,7 @@ print("sent")
 SERVICES = ["cfg", "ckpt", "clm", "cmap", "cpg", "evs", "evt", "quorum", "votequorum"]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_clients_wait_for_the_daemon(new_cluster: NewCluster) -> None:
     node = new_cluster("a")[1]
     programs = {
@@ -100,7 +100,7 @@ def test_clients_wait_for_the_daemon(new_cluster: NewCluster) -> None:
     assert answers == dict.fromkeys(SERVICES, "connected\n")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_systemd_is_notified_after_the_node_has_joined(new_cluster, tmp_path, monkeypatch):
     cluster = new_cluster("aa")
     cluster[1].start()
@@ -115,7 +115,7 @@ def test_systemd_is_notified_after_the_node_has_joined(new_cluster, tmp_path, mo
     assert "members 1 2" in received
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
 def test_starting_node_admits_clients_only_after_it_has_joined(
     new_cluster: NewCluster, transport: str

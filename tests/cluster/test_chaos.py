@@ -32,6 +32,7 @@ STALL_MAX = (TOKEN + CONSENSUS) / 1000 + 1.0
 """The longest allowed stall, in seconds: failure detection, consensus and forming the new ring."""
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(SECONDS + 240)
 def test_survivors_agree(new_cluster: NewCluster, tmp_path: Path) -> None:
     rng = random.Random(SEED)

@@ -34,6 +34,7 @@ class Program:
         raise AssertionError(f"no quorum notification with members {members}")
 
 
+@pytest.mark.tier("all")
 def test_write_acknowledged_under_quorum_survives_the_merge(new_cluster: NewCluster) -> None:
     """All nodes end up isolated, and the node that never saw the write writes last."""
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))

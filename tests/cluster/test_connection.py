@@ -135,7 +135,7 @@ def test_bad_arguments_are_python_errors(node, tmp_path):
         libais.connect(timeout=0.2)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_a_handle_locks_any_number_of_names(node):
     with lck.Handle(retry_for=TIMEOUT) as locks:
         held = locks.exclusive("kept")
@@ -292,7 +292,7 @@ def test_calls_time_out_while_the_daemon_hangs(node):
             pass
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_calls_without_quorum_time_out_and_say_so(patient):
     if reason := why_no_cluster():
         pytest.skip(reason)

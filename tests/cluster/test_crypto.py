@@ -119,7 +119,7 @@ def test_replayed_traffic_changes_nothing(
         assert not re.search("Traceback|invalid digest", node.log.text())
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
 def test_two_keys_make_two_rings(
     transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path

@@ -79,7 +79,7 @@ def test_a_directory_has_one_daemon_and_keeps_its_state() -> None:
     assert not node.directory.parent.exists()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.timeout(300)
 def test_the_manuals_pytest_examples_pass(tmp_path: Path) -> None:
     need("aaa")

@@ -91,6 +91,7 @@ def failure(node: Node, command: list[str | Path]) -> str:
     return "" if program.returncode == 0 else f"{output}\nexit status {program.returncode}"
 
 
+@pytest.mark.tier("all")
 def test_examples_run_without_errors(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("a")
     cluster.start()

@@ -76,6 +76,7 @@ def leader_of(copies: list[Copy], after: int = 0) -> tuple[Copy, int]:
 
 
 # An isolated daemon that gets no CPU time for a second would tell its leader too late.
+@pytest.mark.tier("all")
 @pytest.mark.alone
 @pytest.mark.timeout(400)
 def test_every_job_is_done_and_leaders_never_overlap(tmp_path: Path) -> None:
@@ -143,6 +144,7 @@ def test_every_job_is_done_and_leaders_never_overlap(tmp_path: Path) -> None:
         assert not [copy.log() for copy in everyone if "Traceback" in copy.log()]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(300)
 def test_the_tutorial_on_a_development_node(tmp_path: Path) -> None:
     with dev_node() as node:

@@ -68,7 +68,7 @@ def test_system_v_semaphores_serve_our_own_clients(tmp_path: Path) -> None:
         wait_until(lambda: not sets & semaphore_sets(), 10, "semaphore sets removed with their clients")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> None:
     with Cluster("aaa", tmp_path) as cluster:
         cluster.start()
@@ -82,7 +82,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         cluster.wait_formed()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_ring_id_increases_across_a_full_restart(tmp_path: Path) -> None:
     with Cluster("aa", tmp_path) as cluster:
         first = cluster.start()

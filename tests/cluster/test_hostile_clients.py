@@ -49,7 +49,7 @@ def start_act(node: Node, name: str, argument: str = "") -> subprocess.Popen[str
     )
 
 
-@pytest.mark.tier("ci", after=2)
+@pytest.mark.tier("all", after=2)
 @pytest.mark.parametrize("name", QUIET)
 def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) -> None:
     need(MIX)

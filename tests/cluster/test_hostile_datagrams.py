@@ -24,6 +24,7 @@ LINES_MAX = 40
 GROWTH_MAX = 8 * 1024 * 1024
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
 def test_malformed_datagrams_do_not_disturb_the_ring(
     transport: str, new_cluster: NewCluster, tmp_path: Path

@@ -27,6 +27,7 @@ RESIDENT_MAX = 52 * 1024 * 1024
 """The limit is about a tenth above the usual size."""
 
 
+@pytest.mark.tier("all")
 def test_idle_ring_uses_little_cpu_and_memory(new_cluster: NewCluster, tmp_path: Path) -> None:
     """Three nodes have default timeouts and one silent group member each."""
     cluster = new_cluster("aaa", Settings(totem={}))

@@ -242,7 +242,7 @@ def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewClust
             three.exclusive("disk", timeout=0)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
     slow = cluster[3].configuration
@@ -259,7 +259,7 @@ def test_others_wait_for_the_lease_of_a_holder_with_a_longer_token_timeout(new_c
         assert lock.lost
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum={**PROVIDER, "two_node": 1}))
     cluster.start()
@@ -305,7 +305,7 @@ def run_and_read(node: Node, *arguments: str) -> tuple[int, str]:
     return job.returncode, out + errors
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
     """The nodes' clocks differ by some seconds. Nodes that skip the job print nothing."""
     done = tmp_path / "done"
@@ -382,7 +382,7 @@ def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Clu
     job.communicate()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["pause", "stop"])
 def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
     """The holder's daemon either hangs without reporting the loss, or shuts down cleanly."""
@@ -401,7 +401,7 @@ def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewC
         cluster[1].resume()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_command_survives_a_pause_of_its_wrapper(ring: Cluster) -> None:
     job = run(ring[1], "run", "z", "--", "sh", "-c", f"echo; sleep {LEASE + 1.5}")
     job.stdout.readline()

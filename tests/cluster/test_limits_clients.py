@@ -71,6 +71,7 @@ def check(what: str, quiet: Latency, busy: Latency) -> None:
     assert busy.query.median < max(QUERY_MEDIAN_MAX, TIMES_QUIET * quiet.query.median), busy
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("size", [64, 1400, 200_000])
 def test_flood_of_multicasts(node: Node, size: int) -> None:
     """The backlog stays in the flooding client's ring, and that client gets TRY_AGAIN."""
@@ -147,6 +148,7 @@ def available_bytes() -> int:
     raise AssertionError("no MemAvailable in /proc/meminfo")
 
 
+@pytest.mark.tier("all")
 def test_thousand_connections(node: Node) -> None:
     """The clients connect, stay and die together. They use full-size rings if memory allows."""
     size = RING_SIZE if available_bytes() > 2 * CONNECTIONS * SHARED_PER_CONNECTION else SMALL_RING_SIZE

@@ -118,6 +118,7 @@ def is_acceptable(busy: Latency) -> bool:
     return mcast.median < MEDIAN_MAX and mcast.p99 < P99_MAX and query.median < QUERY_MEDIAN_MAX
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("transport", "frames"),
     [
@@ -160,6 +161,7 @@ def received(node: Node) -> int:
     return counters(node)["stats.net.received_frames"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("transport", ["udpu"])
 @pytest.mark.parametrize(
     ("frames", "rate", "growth_max"),

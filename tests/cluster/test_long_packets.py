@@ -48,6 +48,7 @@ def with_a_hole(new_cluster: NewCluster, mix: str, settings: Settings) -> Cluste
     return cluster
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("mix", "transport", "key"),
     [variant("aa", "udpu", "netmtu"), variant("as", "udpu", "netmtu"), ("aa", "knet", "knet_mtu")],

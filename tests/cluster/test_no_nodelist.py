@@ -50,7 +50,7 @@ def test_ipv6_nodes_find_each_other_by_multicast(new_cluster: NewCluster) -> Non
     first.log.wait_for("Node 2 at fd00:77::2 left the ring", TIMEOUT)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_udpu_members_take_a_lock_only_after_confirm_off(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aaa")
     members = "".join(section("member", {"memberaddr": node.host.address}) for node in cluster.nodes.values())

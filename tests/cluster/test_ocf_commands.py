@@ -60,6 +60,7 @@ crm_mon -X
 """
 
 
+@pytest.mark.tier("all")
 def test_c_and_python_commands_give_the_same_output(tmp_path: Path) -> None:
     need("a")
     python = tmp_path / "bin"

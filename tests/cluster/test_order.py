@@ -46,6 +46,7 @@ def test_mixed_sizes_on_a_ring_of_one(new_cluster: NewCluster, tmp_path: Path) -
     assert_same_sequence(histories, count)
 
 
+@pytest.mark.tier("all")
 def test_mixed_sizes_on_a_ring_that_breaks_and_grows_again(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aa")
     cluster.start()

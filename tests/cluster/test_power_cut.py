@@ -48,7 +48,7 @@ def test_acknowledged_writes_survive_killing_all_nodes(new_cluster: NewCluster) 
             numbers = check({writer.section: writer.acknowledged for writer in writers}, cluster[nodeid])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster, tmp_path: Path) -> None:
     """The wait ends when that node returns, or when an operator runs `go-on`."""
     quorum = {"two_node": 1, "wait_for_all": 0}

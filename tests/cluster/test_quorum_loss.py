@@ -20,6 +20,7 @@ PATIENCE = 10.0
 """Seconds to wait for an event. Synchronisation waits for a silent device for 30 s."""
 
 
+@pytest.mark.tier("all")
 def test_clients_hear_of_the_loss_while_synchronisation_is_stuck(new_cluster: NewCluster) -> None:
     """A quorum device without votes stops polling, which holds up every synchronisation of node 1."""
     cluster = new_cluster("aaaaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))

@@ -119,6 +119,7 @@ def seen(env: WebCluster, case: Case) -> float:
     return outage
 
 
+@pytest.mark.tier("all")
 @pytest.mark.alone
 @pytest.mark.parametrize("name", [name if name.endswith("dies") else variant(name) for name in CASES])
 def test_times_are_as_predicted(env: WebCluster, name: str) -> None:

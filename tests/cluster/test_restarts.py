@@ -71,7 +71,7 @@ def test_service_keeps_running_if_the_daemon_returns_within_the_lease(env: WebCl
     env.assert_answered("node1", "node2")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_service_keeps_running_through_a_rolling_restart_in_maintenance(env: WebCluster) -> None:
     def upgrade() -> None:
         for node in env.nodes.values():

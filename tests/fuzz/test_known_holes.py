@@ -85,7 +85,7 @@ def test_cve_2026_35091_commit_token_shorter_than_its_fixed_part(size: int) -> N
         wire.read_commit_token(commit_token(3)[:size])
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("frame", "kind"),
     [
@@ -100,7 +100,7 @@ def test_cve_2026_35091_in_a_ring(frame: bytes, kind: str) -> None:
     refused(frame, kind)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("proc", "failed"),
     [
@@ -371,7 +371,7 @@ def test_ring_recovers_from_a_token_whose_aru_is_held_by_a_non_member(receiver: 
 # Configuration files of legal size that could take minutes to check.
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     "line",
     [

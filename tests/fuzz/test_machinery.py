@@ -128,7 +128,7 @@ PLANTED_FAULTS: dict[str, tuple[str, object, str, object]] = {
 LONG = ("frames taken twice", "tokens overlooked")
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("what", [variant(what) if what in LONG else what for what in PLANTED_FAULTS])
 def test_planted_fault_is_detected(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     name, owner, attribute, broken = PLANTED_FAULTS[what]

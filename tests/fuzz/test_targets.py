@@ -29,7 +29,7 @@ SLOW = ("config_files", "executive_ring", "ledger_service")
 LONG = ("ledger_service", "totem_operational", "totem_recovery")
 
 
-@pytest.mark.parametrize("name", [variant(name, tier="ci") if name in LONG else name for name in names()])
+@pytest.mark.parametrize("name", [variant(name) if name in LONG else name for name in names()])
 def test_target_survives_seeds_and_their_mutations(name: str) -> None:
     target = load(name)
     rng = random.Random(name)
@@ -45,7 +45,7 @@ def test_target_survives_seeds_and_their_mutations(name: str) -> None:
         target.fuzz(data)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", names())
 def test_target_survives_generated_inputs(name: str) -> None:
     target = load(name)

@@ -21,6 +21,7 @@ def test_program_calls_every_function_of_the_header() -> None:
     assert calls_left_out(PROGRAM, "cfg.h", "corosync_cfg_", 15) == set()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("what", ["queries", "votes"])
 def test_queries_and_shutdown_votes_match_corosync(what: str, new_cluster: NewCluster) -> None:
     def run(cluster: Cluster) -> list[str]:

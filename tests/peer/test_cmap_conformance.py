@@ -20,6 +20,7 @@ def test_program_calls_every_function_of_the_header(library: str) -> None:
     assert calls_left_out(f"{library}_conformance", f"{library}.h", f"{library}_", 10) == set()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("library", ["cmap", "sam"])
 def test_single_node_matches_corosync(library: str, new_cluster: NewCluster, tmp_path: Path) -> None:
     def run(cluster: Cluster) -> list[str]:

@@ -245,6 +245,7 @@ def configuration(case: Case, state_dir: Path) -> bytes:
     return "\n".join(parts).encode() + (b"" if case.name.startswith("no line end") else b"\n")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
 def test_file_is_accepted_or_rejected_as_by_corosync(case: Case, tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"

@@ -49,6 +49,7 @@ class Failover:
         )
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("victim", [1, 3])
 def test_failover_takes_as_long_as_stock(victim: int, new_cluster: NewCluster, tmp_path: Path) -> None:
     stock, ours = (Failover(mix, new_cluster, tmp_path) for mix in ("sss", "aaa"))

@@ -49,7 +49,7 @@ def knet(directory: Path, links: int = 1, **totem: object) -> Settings:
     return Settings(transport="knet", links=links, totem={"token": 1000, **encryption(directory), **totem})
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("mix", "mode"), [("ssa", "passive"), variant("aas", "active"), variant("ssa", "rr")]
 )
@@ -130,7 +130,7 @@ def test_long_messages_arrive_when_the_path_drops_long_packets(
 REFUSAL = "table inet refusal { chain input { type filter hook input priority 0; iifname eth0 reject; }; }"
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_icmp_unreachable_takes_a_link_down_at_once(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -243,7 +243,7 @@ def test_total_order_with_each_cipher_and_hash(
     scenarios.total_order(cluster, tmp_path)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_pycryptodome_shares_a_ring_with_corosync_and_libcrypto(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
@@ -278,7 +278,7 @@ def test_compressed_frames_are_read_on_both_sides(
         assert int(node.run(["corosync-cmapctl", "-m", "stats", "-g", key]).split()[-1]) > 0
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path: Path) -> None:
     """Each node initiates one key change. Then the cipher changes.
 
@@ -349,7 +349,7 @@ def memory_holds(pid: int, secret: bytes) -> bool:
     return False
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Path) -> None:
     """corosync drops sealed pings until it encrypts too, so its ping timeout must outlast our reload."""
     cluster = new_cluster("ssa", Settings(transport="knet", totem={"token": 3000}))
@@ -383,7 +383,7 @@ def reload(cluster: Cluster, nodeid: int) -> None:
     assert "Done" in cluster[nodeid].run(["corosync-cfgtool", "-R"])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_a_link_is_added_and_the_old_one_removed(new_cluster: NewCluster, tmp_path: Path) -> None:
     need("ssa")
     cluster = new_cluster("ssa", knet(tmp_path, links=2))
@@ -459,7 +459,7 @@ default_properties = fips=yes
 """With this configuration and no FIPS module, libcrypto refuses every algorithm."""
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_algorithm_refused_by_libcrypto_is_a_configuration_error(
     new_cluster: NewCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -130,7 +130,7 @@ def test_unanswered_request_prevents_a_shutdown(node: Node, handle: cfg.Handle) 
     assert node.running
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", [variant("s"), "a"])
 def test_killing_and_shutting_down(kind: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(kind * 3)

@@ -83,7 +83,7 @@ COMMANDS: list[list[str]] = [
 ]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_quorumtool_output_matches_corosync(pair: Pair) -> None:
     for cluster in pair:
         node = cluster[1]

@@ -36,6 +36,7 @@ def test_program_calls_every_function_of_the_header(program: str, header: str) -
     assert calls_left_out(program, header, "", 10) == set()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("runs", "settings"),
     [

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.alone
 MIX = "as"
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_pacemaker_moves_a_group_of_resources(tmp_path: Path) -> None:
     if reason := missing("pacemaker", MIX):
         pytest.skip(reason)

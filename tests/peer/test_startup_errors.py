@@ -143,7 +143,7 @@ def end_of(node: Node) -> tuple[int, list[str]]:
     return process.returncode, (process.stderr + process.stdout).splitlines()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.inject.__name__)
 def test_exit_status_matches_corosync_and_the_reason_is_logged_once(
     case: Case, new_cluster: NewCluster

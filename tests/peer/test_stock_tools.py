@@ -381,6 +381,7 @@ except CsException:
 """
 
 
+@pytest.mark.tier("all")
 def test_cfgtool_kills_a_node_and_shuts_down_the_daemon(pair: Pair, used: set[str], tmp_path: Path) -> None:
     """This must be the last test that uses the rings, because it stops their nodes."""
     watching = []

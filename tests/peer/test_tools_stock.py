@@ -145,7 +145,7 @@ SETTING = [
 ]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_setting_and_deleting_keys(node: Node, tmp_path: Path) -> None:
     binary = tmp_path / "binary"
     binary.write_bytes(bytes(range(256)))
@@ -467,7 +467,7 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     assert cluster[2].wait() == cluster[3].wait() == 0
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", [CMAP, CFG, CPG])
 def test_help_names_every_option_of_stock(name: str, new_cluster: NewCluster) -> None:
     node = new_cluster("s")[1]

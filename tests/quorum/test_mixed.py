@@ -38,6 +38,7 @@ def transcripts() -> dict[tuple[str, int], Transcript]:
     return {}
 
 
+@pytest.mark.tier("all")
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("name", "mix"), list(cases()))
 def test_mixed_ring_matches_a_corosync_ring(

@@ -24,13 +24,14 @@ STEPS = f"""{STARTED}0 start 4\n0 start 5\n4 leave 4\n4 leave 5
 LOST_WRITE = "7 stall 3 7\n13 unplug 3\n19 start 3\n"
 
 
+@pytest.mark.tier("all")
 def test_lowered_quorum_counts_only_once_the_disks_that_have_it_cover():
     plan = FIVE + LOST_WRITE + STEPS
     assert not runs_twice(plan, expect_three_votes)
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_lowered_quorum_is_used_once_it_is_set_in_the_ring_that_needs_it(is_stored):
     seen = []
@@ -110,6 +111,7 @@ def test_halves_that_restart_with_different_tie_breakers_do_not_both_act():
     assert not runs_twice(plan, prepare)
 
 
+@pytest.mark.tier("all")
 def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it_has_joined():
     def prepare(network):
         node = network.nodes[1]
@@ -121,6 +123,7 @@ def test_node_with_a_new_disk_does_not_act_by_other_votes_than_the_nodes_that_it
     assert not runs_twice(plan, prepare)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("has_slow_journals", [False, True])
 def test_node_with_raised_votes_commits_alone_only_if_the_others_know_of_them(has_slow_journals):
     def prepare(network):
@@ -174,5 +177,6 @@ def remove_device_but_on_node_1(network):
         network.at(3, partial(setattr, node, "options", options))
 
 
+@pytest.mark.tier("all")
 def test_half_that_had_the_vote_of_a_removed_device_is_awaited():
     assert not runs_twice(DEVICE_REMOVED, remove_device_but_on_node_1)

@@ -80,6 +80,7 @@ def test_partition_without_quorum_reports_only_that():
     ]
 
 
+@pytest.mark.tier("all")
 def test_fenced_node_and_clean_shutdown_are_told_apart():
     conf = "alert a {\n run = /bin/page\n events = node\n}\n" + WEB % ""
     cluster = started(conf, 4, {"amf.fence": text("/usr/local/sbin/power-off")})
@@ -93,6 +94,7 @@ def test_fenced_node_and_clean_shutdown_are_told_apart():
     assert [one[1:] for one in sent(cluster, "a")][2:] == [("node_returned", "alpha"), ("node_left", "delta")]
 
 
+@pytest.mark.tier("all")
 def test_takeover_that_needs_an_operator_counts_as_a_failure():
     conf = "alert a {\n run = /bin/page\n events = service_failed\n}\n" + WEB % ""
     cluster = started(conf, 2, quorum=QuorumOptions(two_node=True))
@@ -101,6 +103,7 @@ def test_takeover_that_needs_an_operator_counts_as_a_failure():
     assert sent(cluster, "a") == [("beta", "service_unknown", "alpha")]
 
 
+@pytest.mark.tier("all")
 def test_stop_start_and_lack_of_nodes():
     cluster = started()
     for operation in (Operation.LOCK, Operation.UNLOCK):
@@ -136,6 +139,7 @@ def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():
     assert len(records(cluster, "alert=a", ENDS)) == 1
 
 
+@pytest.mark.tier("all")
 def test_returning_node_leaves_an_alert_in_flight_to_its_sender():
     cluster = started("alert a {\n run = /bin/hang\n events = node_left\n timeout = 8s\n}\n" + WEB % "")
     cluster.node("alpha").leave()
@@ -163,6 +167,7 @@ def test_hanging_alerts_and_hooks_delay_nothing_and_their_queue_is_bounded(monke
     assert sum("Alert alert-1 failed: 2 newer events" in line for line in cluster.log(1)) == 2
 
 
+@pytest.mark.tier("all")
 def test_reload_adds_alerts_and_hooks_without_a_restart_or_an_event():
     cluster = started(WEB % "")
     assert not any(message[2:4] == bytes([SERVICE, 0]) for message in cluster.history.messages)

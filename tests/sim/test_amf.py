@@ -48,6 +48,7 @@ def test_dead_process_is_restarted_at_once(cluster):
         assert cluster.runs("web", "alpha", within=0.5)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("token", [1.0, 3.0, 10.0])
 def test_loss_of_an_idle_node_does_not_disturb_services(token):
     """Whenever the node crashes, the survivors' leases last until the new ring has formed."""
@@ -93,6 +94,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     assert cluster.runs("web", "beta")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("seconds", [5, 60])
 def test_service_recovers_from_a_temporary_failure_on_all_nodes(cluster, seconds):
     """An example is a file system that is mounted late."""
@@ -283,6 +285,7 @@ def test_without_a_quorum_provider_both_partitions_run_the_service_until_they_me
     assert cluster.running("web") == ["beta"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("takeover", ["no", "yes"])
 def test_two_node_failover_requires_two_node_takeover(takeover):
     keys = {"amf.two_node_takeover": text(takeover)}
@@ -331,6 +334,7 @@ def test_outdated_table_does_not_start_a_service_before_absent_leases_expire():
     assert cluster.wait(lambda: len(cluster.running("web")) == 1, 10.0)
 
 
+@pytest.mark.tier("all")
 def test_systemd_unit_is_left_running_when_systemd_does_not_answer():
     """While systemd is being upgraded, `systemctl is-active` exits with status 1."""
     cluster = Failover("service web {\n unit = nginx.service\n}\n").start()

@@ -101,6 +101,7 @@ def test_oldest_stamps_raise_the_floor():
     assert (stamps.floor, len(stamps.recent)) == (10, STAMPS_MAX)
 
 
+@pytest.mark.tier("all")
 def test_nodes_that_get_quorum_in_turn_keep_both_commands():
     result = run(draw_world(700224))
     assert (result.violation, result.crash) == (None, "")

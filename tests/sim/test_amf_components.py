@@ -46,7 +46,7 @@ PLACES = ("alpha alpha alpha alpha", "alpha beta gamma alpha", "beta beta gamma 
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("places", PLACES)
 def test_openais_walkthrough_gives_the_documented_callbacks(places):
     """Follow chapter 10, with the components on one node or spread over several."""
@@ -237,6 +237,7 @@ def pair():
     return cluster, x, y
 
 
+@pytest.mark.tier("all")
 def test_shutdown_command_waits_for_quiescing_to_complete(pair):
     cluster, x, y = pair
     assert cluster.order(Operation.SHUTDOWN, "alpha") == "OK"
@@ -446,6 +447,7 @@ def test_proxy_started_by_amf_can_register_a_proxied_component():
     assert client.take_callbacks() == ["ACTIVE", "ACTIVE"]
 
 
+@pytest.mark.tier("all")
 def test_component_made_standby_during_a_partition_is_quiesced_first(monkeypatch):
     monkeypatch.setattr(commands, "validate_request", operations.validate)  # accept a move from a lost node
     result = run(parse(Path(__file__).with_name("found").joinpath("amf-102407.plan").read_text()))

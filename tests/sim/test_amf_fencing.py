@@ -150,6 +150,7 @@ def test_partition_during_maintenance_stops_and_fences_nothing():
     assert not ended
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
 @pytest.mark.parametrize("after", [0.5, 2.5])
 def test_maintenance_is_refused_in_a_partition_without_quorum(where, after):

@@ -100,6 +100,7 @@ def test_failed_node_check_moves_the_service_after_fall_without_a_restart():
     assert any("node check gateway fails" in line for line in cluster.why("web"))
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("lag", [0.0, 0.4, 0.9])
 def test_check_that_fails_and_recovers_everywhere_moves_nothing(lag):
     cluster = started(GATEWAY)

@@ -43,7 +43,7 @@ def outcomes(scenario):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("at", ["beta", "gamma"])
 def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     def scenario(moment):
@@ -56,6 +56,7 @@ def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
     assert outcomes(scenario) == {"alpha", "beta"}
 
 
+@pytest.mark.tier("all")
 def test_service_never_runs_twice_if_its_daemon_rejoins_after_maintenance_and_pauses():
     def scenario(moment):
         cluster = maintained()
@@ -88,6 +89,7 @@ def restart_the_others(cluster):
         cluster.node(name).start()
 
 
+@pytest.mark.tier("all")
 def test_node_lost_in_maintenance_is_remembered_across_restarts():
     cluster = lost_in_maintenance()
     restart_the_others(cluster)

@@ -69,6 +69,7 @@ def test_broken_follower_takes_the_whole_chain_along():
     ]  # fmt: skip
 
 
+@pytest.mark.tier("all")
 def test_follower_that_is_broken_everywhere_tries_each_node_once():
     cluster = Failover(conf(db="", app="with = db")).start()
     assert cluster.runs("app", "alpha")
@@ -222,6 +223,7 @@ def test_failback_returns_to_a_restarted_node_but_not_to_one_on_which_the_servic
     assert cluster.runs("web", "alpha")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("delay", ["yes", "2s"])
 def test_failback_waits_for_the_link_even_across_a_merge_and_a_reload(delay):
     web = f"address = 192.0.2.10/24 eth1;failback = {delay}"

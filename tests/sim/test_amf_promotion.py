@@ -122,6 +122,7 @@ def test_failed_replica_is_restarted_without_a_failover(cluster):
     assert events(cluster, begin) == [f"{other} pgsql ended", f"{other} pgsql runs"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("everywhere", [False, True])
 def test_primary_stays_promoted_across_a_daemon_restart(cluster, everywhere):
     first = promoted(cluster)[0]
@@ -160,6 +161,7 @@ def test_primary_is_not_promoted_again_if_its_probe_fails_after_a_daemon_restart
     assert events(cluster, begin) == []
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("number", "count"), [("all", 3), ("2", 2)])
 def test_address_follows_one_of_several_promoted_replicas(number, count):
     cluster = Failover(SEVERAL.replace("NUMBER", number)).start()
@@ -180,6 +182,7 @@ def test_address_follows_one_of_several_promoted_replicas(number, count):
     assert not set(others) & set(events(cluster, begin))
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("first", ["ill", "primary"])
 def test_primary_that_no_table_remembers_stays_the_only_primary(cluster, first):
     """Its guard still holds it, while on another node the agent can neither probe nor stop its resource."""
@@ -223,6 +226,7 @@ def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expecte
     assert promoted(cluster) == [other] * expected
 
 
+@pytest.mark.tier("all")
 def test_restarted_replica_is_not_promoted_while_its_only_peer_is_unreachable():
     cluster = Failover(DB, 2, quorum=replace(TWO, wait_for_all=False)).start()
     assert cluster.wait(lambda: promoted(cluster), 20)

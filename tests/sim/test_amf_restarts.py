@@ -51,6 +51,7 @@ def assert_undisturbed(cluster, since, seconds=20.0):
     assert cluster.running("web") == cluster.running("web", "address") == ["alpha"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_service_survives_a_restart_of_its_daemon(how, count):
@@ -63,6 +64,7 @@ def test_service_survives_a_restart_of_its_daemon(how, count):
     assert cluster.runs("web", "alpha", within=0.5), "it is monitored again"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
 def test_service_survives_a_simultaneous_restart_of_all_daemons(how):
     cluster = make()
@@ -71,6 +73,7 @@ def test_service_survives_a_simultaneous_restart_of_all_daemons(how):
     assert_undisturbed(cluster, since)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("quorum", [QuorumOptions(), None], ids=["quorum", "none"])
 def test_service_in_maintenance_survives_a_long_absence_of_daemons(quorum):
     cluster = make(quorum=quorum)
@@ -168,7 +171,7 @@ def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("returns", [True, False])
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
 def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lost(where, returns):
@@ -253,6 +256,7 @@ def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, m
     assert cluster.running("db") == ["beta"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("name", ["beta", "gamma"])
 def test_services_keep_running_while_a_rejoined_node_stays_unsure(name, monkeypatch):
     cluster = make()
@@ -331,6 +335,7 @@ def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatc
     assert cluster.wait(lambda: len(cluster.running("web")) == len(cluster.running("db")) == 1, 10.0)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
 def test_process_that_died_in_maintenance_is_restarted_by_the_next_daemon(how):
     cluster = make()

@@ -33,6 +33,7 @@ def pause(cluster, *names, skew=0.0):
     return [(one.incarnation[0], one.event) for one in records if "safComp=program" in str(one.content)]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("skew", [0.0, 0.05, 0.3])
 def test_pause_of_all_nodes_restarts_nothing(skew):
     assert pause(Failover(PROGRAM).start(), "alpha", "beta", "gamma", skew=skew) == [

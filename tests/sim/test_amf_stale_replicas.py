@@ -145,7 +145,7 @@ def orders():
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("kind", "order", "waits"), list(orders()))
 def test_no_row_is_lost_in_any_order_of_two_power_losses(kind, order, waits):
     database = Database(kind)
@@ -155,6 +155,7 @@ def test_no_row_is_lost_in_any_order_of_two_power_losses(kind, order, waits):
     database.recover()
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["two", "fenced", "device"])
 def test_rows_are_lost_if_any_replica_may_be_promoted(kind, monkeypatch):
     monkeypatch.setattr(Table, "guards_replicas", lambda self, group: False)
@@ -163,6 +164,7 @@ def test_rows_are_lost_if_any_replica_may_be_promoted(kind, monkeypatch):
         database.switch(*database.others, database.first, *database.others)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["two", "fenced", "device"])
 def test_primary_that_continued_alone_is_promoted_when_it_boots_alone(kind):
     database = Database(kind)
@@ -170,6 +172,7 @@ def test_primary_that_continued_alone_is_promoted_when_it_boots_alone(kind):
     assert database.primaries == [database.first]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("kind", ["fenced", "device", "three"])
 def test_current_replica_takes_over_without_an_operator(kind):
     database = Database(kind)
@@ -191,6 +194,7 @@ heal 30
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("fault", ["leave", "crash", "unplug"])
 @pytest.mark.parametrize("lost", [1, 2])
 def test_checker_demands_a_primary_when_one_of_two_nodes_with_a_device_is_lost(fault, lost):
@@ -218,6 +222,7 @@ def with_standby(name):
     return database, primary
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("standby", ["alpha", "beta"])
 @pytest.mark.parametrize("fault", ["stop", "power", "cable"])
 def test_database_with_a_device_accepts_writes_after_losing_its_standby(fault, standby):
@@ -245,6 +250,7 @@ def test_standby_that_returns_behind_a_cut_cable_does_not_take_the_vote():
     assert database.primaries == [primary]
 
 
+@pytest.mark.tier("all")
 def test_why_names_the_standby_that_was_lost_together_with_the_device():
     database, primary = with_standby("beta")
     database.cluster.arbiter.cut_off(1, database.cluster.now + SETTLING)
@@ -265,6 +271,7 @@ def test_token_rests_while_synchronisation_waits_for_the_device(monkeypatch):
     assert len(steps) < 10 + waited / PACED_STEP_INTERVAL
 
 
+@pytest.mark.tier("all")
 def test_majority_promotes_a_current_replica_after_all_nodes_lost_power():
     database = Database("three")
     database.switch(*database.rows, seconds=0)
@@ -309,6 +316,7 @@ def test_only_the_explicit_command_promotes_a_stale_replica():
     assert database.primaries == [other], "the operator's choice outranks the former primary's record"
 
 
+@pytest.mark.tier("all")
 def test_promotion_waits_for_the_disk_and_why_says_so():
     database = Database("three")
     cluster = database.cluster

@@ -71,6 +71,7 @@ def fail_to_stop(cluster, seconds=1000):
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
 
 
+@pytest.mark.tier("all")
 def test_each_service_waits_for_its_own_stop_timeout():
     cluster = started(nodes=5)
     expected = {row.label: row.after / 1000 for row in cluster.what_if("alpha")}
@@ -86,6 +87,7 @@ def test_each_service_waits_for_its_own_stop_timeout():
     assert seconds_until_taken_over(cluster, "vm", cut) < expected["vm"] + 1
 
 
+@pytest.mark.tier("all")
 def test_node_that_rejoins_during_a_slow_stop_keeps_the_service_until_it_has_stopped():
     cluster = started()
     cluster.node("alpha").guard.inject("slow", "vm", 1000)
@@ -105,6 +107,7 @@ def test_member_that_cannot_stop_is_fenced_once(nodes):
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all")
 def test_fencing_of_a_member_is_retried_and_ends_when_the_stop_succeeds():
     cluster = started(FENCE)
     cluster.fence_devices.fails = True
@@ -123,6 +126,7 @@ def test_fencing_of_a_member_is_retried_and_ends_when_the_stop_succeeds():
     assert cluster.wait(lambda: cluster.fence_devices.switched == [("beta", "off")], 12)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("case", ["no fence", "switched off", "needed for quorum"])
 def test_member_that_is_not_fenced_blocks_its_service_and_says_why(case):
     keys = {"no fence": {}, "switched off": {**FENCE, "amf.fence_failed_stop": text("no")}}.get(case, FENCE)
@@ -158,6 +162,7 @@ def test_member_is_not_dispensable_on_votes_that_may_be_missing():
     assert not is_dispensable(last_man_standing)
 
 
+@pytest.mark.tier("all")
 def test_storage_fencing_is_not_used_for_a_member_that_cannot_stop():
     cluster = started(levels("disk"))
     fail_to_stop(cluster)
@@ -186,6 +191,7 @@ def test_watchdog_resets_a_member_that_cannot_stop():
     assert cluster.node("alpha").incarnation[1] == 1
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("keys", [{}, FENCE], ids=["alone", "beside a broken fence"])
 def test_watchdog_is_proof_after_twice_its_timeout(keys):
     cluster = started({**WATCHDOG, **keys})
@@ -220,6 +226,7 @@ def test_watchdog_is_no_proof_after_a_blind_term():
     assert not cluster.wait(lambda: where(cluster, "web"), 18)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["upgrade", "kill"])
 def test_daemon_restart_with_a_watchdog_never_leaves_services_unwatched(how):
     cluster = started(WATCHDOG)
@@ -246,6 +253,7 @@ service shop {
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("is_stuck", "duration"), [(False, 180), (True, PROGRAMS_END_TIMEOUT)])
 def test_shutdown_waits_for_stop_timeouts_but_not_for_a_failed_stop(monkeypatch, is_stuck, duration):
     cluster = Failover(SLOW_SERVICES, 1)
@@ -275,6 +283,7 @@ def test_changed_timeouts_of_an_agent_apply_without_a_restart():
     assert [one.timeouts for unit in units for one in unit.components if one.timeouts] == [(("notify", 7.0),)]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("seed", [65, 78, 177, 216])
 def test_world_recovers_from_failed_stops_at_its_last_fault(seed):
     plan = draw_world(seed)
@@ -283,7 +292,7 @@ def test_world_recovers_from_failed_stops_at_its_last_fault(seed):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("protection", ["none", "fence", "watchdog"])
 def test_rehearsed_failed_stop_runs_a_service_twice_only_without_protection(protection):
     sections = {

@@ -84,6 +84,7 @@ def test_search_ends_although_the_guard_dies_during_a_probe(monkeypatch):
     assert lost
 
 
+@pytest.mark.tier("all")
 def test_stuck_stray_is_remembered_across_a_daemon_restart():
     cluster = Failover(DB + "service web {\n copies = all\n run = /bin/web\n}\n").start()
     assert cluster.order(Operation.LOCK, "db") == "OK"

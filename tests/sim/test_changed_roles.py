@@ -211,7 +211,7 @@ def set_master_wins(device):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("master_wins", "steps"), [(False, "28.6 leave 1\n"), (True, "")])
 def test_break_in_the_votes_counts_on_a_member_that_is_not_the_coordinator(monkeypatch, master_wins, steps):
     def prepare(network):
@@ -350,6 +350,7 @@ def test_votes_that_are_set_at_run_time_reach_the_charter():
     assert seen == [(1, 1), (1, 3)]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("knows_of_two_node", [True, False])
 def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_two_node):
     def prepare(network):
@@ -364,6 +365,7 @@ def test_lone_node_with_two_node_among_three_does_not_act(monkeypatch, knows_of_
     assert not runs_twice(f"{THREE}heal 25\n{STARTED}8 partition 1/2,3 17\n", prepare)
 
 
+@pytest.mark.tier("all")
 def test_quorum_that_a_rolling_restart_has_kept_low_reaches_the_records():
     def prepare(network):
         for nodeid in (1, 2, 3):
@@ -453,11 +455,13 @@ def expect_three_votes(network):
     network.at(8, lambda: node.process.do(lower))
 
 
+@pytest.mark.tier("all")
 def test_tie_breaker_with_lowered_votes_lets_one_half_act():
     plan = f"seed 1\nnodes 1 2 3 4\nquorum provider=1 tie_breaker=1\nheal 36\n{STARTED}0 start 4\n"
     assert not runs_twice(plan + "4 leave 4\n16 partition 1,2/3,4 20\n24 start 4\n", expect_three_votes)
 
 
+@pytest.mark.tier("all")
 def test_change_that_a_lowered_quorum_has_committed_survives():
     plan = f"""seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nkeys ckpt.durable=*\nheal 34
 {STARTED}0 start 4\n0 start 5\n2 use 1 12 ckpt\n2 ckpt.open 1 12 one end\n2 ckpt.create 1 12 a 20 end
@@ -532,6 +536,7 @@ def test_lease_is_lifted_only_when_no_pending_write_has_one():
     assert seen == [True, False, True]
 
 
+@pytest.mark.tier("all")
 def test_device_votes_that_a_rolling_restart_has_kept_are_counted():
     """The new files give the device one vote, but votequorum goes on counting two."""
     counted = []

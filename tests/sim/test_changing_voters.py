@@ -306,12 +306,14 @@ def test_node_may_count_the_vote_of_a_killed_device_until_its_timeout(monkeypatc
     assert not has_two_holders(LINGERING_VOTE, prepare)
 
 
+@pytest.mark.tier("all")
 def test_record_that_a_restarted_daemon_acknowledges_survives_a_power_cut(monkeypatch):
     assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
     monkeypatch.setattr(Disk, "sync_files", lambda disk: None)  # the sync fails, and the daemon knows
     assert not has_two_holders(UNSYNCED_RECORD, lambda network: None)
 
 
+@pytest.mark.tier("all")
 def test_ring_without_quorum_accepts_no_proof_while_others_may_have_quorum():
     """With master_wins, two of five nodes have enough votes, but so have the three that they confirm off."""
     start = device.QuorumDevice.__init__
@@ -325,6 +327,7 @@ def test_ring_without_quorum_accepts_no_proof_while_others_may_have_quorum():
         assert not has_two_holders(CONFIRMED_OFF_IN_TURN, lambda network: None)
 
 
+@pytest.mark.tier("all")
 def test_last_man_standing_gives_quorum_to_two_partitions_but_only_one_acts():
     def prepare(network):
         for node in network.nodes.values():
@@ -398,5 +401,6 @@ def test_node_that_gets_a_term_while_it_synchronises_is_a_witness_of_none():
     assert ledger.facts.memory == Memory(memory.charters, has_had_state=True)
 
 
+@pytest.mark.tier("all")
 def test_rings_that_shrink_under_different_tie_breakers_do_not_both_act():
     assert not has_two_holders(FORK, lambda network: None)

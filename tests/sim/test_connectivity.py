@@ -26,6 +26,7 @@ BATCHES = 11
 """One batch for each kind of graph, which the seed determines."""
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("batch", range(BATCHES))
 def test_random_graphs_settle_and_heal(batch: int):
     for seed in range(batch, GRAPHS, BATCHES):
@@ -73,6 +74,7 @@ def test_one_way_link_excludes_one_of_three_nodes():
     check(net)
 
 
+@pytest.mark.tier("all")
 def test_half_connected_node_does_not_block_nine_others():
     """corosync#760: five of the nine other nodes cannot reach node 4."""
     net = broken(10, both((4, n) for n in (1, 3, 6, 7, 9)))
@@ -83,6 +85,7 @@ def test_half_connected_node_does_not_block_nine_others():
     check(net)
 
 
+@pytest.mark.tier("all")
 def test_chosen_ring_keeps_delivering_messages():
     net = broken(4, both([(1, 4)]))
     net.pass_time(40)
@@ -95,6 +98,7 @@ def test_chosen_ring_keeps_delivering_messages():
     assert net.delivered[1] == net.delivered[2] == net.delivered[3] == [(2, b"%d" % i) for i in range(20)]
 
 
+@pytest.mark.tier("all")
 def test_healing_is_noticed_before_the_back_off_ends():
     net = broken(3, both([(1, 3)]))
     net.pass_time(200)
@@ -104,6 +108,7 @@ def test_healing_is_noticed_before_the_back_off_ends():
     net.settle([1, 2, 3], within=25)
 
 
+@pytest.mark.tier("all")
 def test_a_new_node_joins_while_others_are_excluded():
     net = broken(4, both([(1, 3)]))
     net.nodes[4].end("crash")
@@ -113,6 +118,7 @@ def test_a_new_node_joins_while_others_are_excluded():
     net.settle([1, 2, 4], within=15)
 
 
+@pytest.mark.tier("all")
 def test_ring_recovers_soon_after_forged_joins():
     """For a minute, forged JOINs claim that nodes are unreachable or have failed."""
     net = broken(3, [])
@@ -136,7 +142,7 @@ def test_ring_recovers_soon_after_forged_joins():
 
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(16))
 def test_probing_changes_no_frame_on_fully_connected_networks(seed, monkeypatch):
     """Packet loss, crashes, restarts and partitions must not trigger connectivity probing."""

@@ -47,6 +47,7 @@ def weight(node: Node) -> int:
     return len(seen)
 
 
+@pytest.mark.tier("all")
 def test_repeated_faults_leak_no_objects() -> None:
     steps = tuple(Step(0.01 * n, "start", (str(n),)) for n in NODES)
     plan = Plan(1, NODES, NetworkProfile(spread=0.001), {"seqno_unchanged_const": 3.0}, heal=1e9, steps=steps)

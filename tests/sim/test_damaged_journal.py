@@ -36,7 +36,7 @@ heal 30
 
 
 @pytest.mark.tier("all", from_seed=3)
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.parametrize("reads_as", BLOCK_FAULTS)
 def test_node_that_lost_its_last_block_recovers_from_its_peers(reads_as: str, seed: int) -> None:

@@ -193,6 +193,7 @@ def test_partition_without_quorum_does_not_change_the_definitions():
 # Restarts.
 
 
+@pytest.mark.tier("all")
 def test_service_renamed_by_restarting_all_nodes_never_runs_under_both_names():
     result = run(parse(RENAME_BY_RESTART))
     assert not result.failed, result.what + result.crash
@@ -200,6 +201,7 @@ def test_service_renamed_by_restarting_all_nodes_never_runs_under_both_names():
     assert last == [("runs", "six"), ("ended", "six"), ("runs", "seven")]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("order", [("alpha", "beta", "gamma"), ("gamma", "beta", "alpha")])
 @pytest.mark.parametrize("authenticated", [True, False])
 def test_new_file_takes_effect_when_the_last_node_has_restarted_with_it(order, authenticated):
@@ -215,6 +217,7 @@ def test_new_file_takes_effect_when_the_last_node_has_restarted_with_it(order, a
     assert [warning(cluster, name) for name in order] == ["", "", ""]
 
 
+@pytest.mark.tier("all")
 def test_planted_fault_of_using_the_own_file_at_once_is_caught(monkeypatch):
     monkeypatch.setattr(Definitions, "_restore", lambda self: "")
     plan = parse(RENAME_BY_RESTART.replace("upgrade", "kill"))
@@ -236,6 +239,7 @@ def test_node_that_starts_with_another_file_follows_the_cluster_warns_and_takes_
     assert users(cluster, DB) == ["beta"], "its file does not take effect because its peer is gone"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("quorum", [QuorumOptions(), None], ids=["quorum", "none"])
 def test_cluster_that_starts_with_new_files_never_starts_the_old_services(count, quorum):
@@ -289,6 +293,7 @@ def test_absent_node_holds_back_a_change_by_restart_but_not_a_reload():
     assert cluster.runs("pg", "alpha")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("size", [0, 3000], ids=["one part", "many parts"])
 def test_node_that_missed_a_reload_gets_the_definitions_without_another_ring(size):
     cluster = started()

@@ -41,6 +41,7 @@ def cut_off_alpha(cluster):
     cluster.settle([2, 3])
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("restarts", [[], [["beta"], ["gamma"]], [["beta", "gamma"]]], ids=str)
 @pytest.mark.parametrize("between", BETWEEN)
 def test_service_that_is_added_again_waits_for_a_lost_node_in_maintenance(between, restarts):
@@ -75,6 +76,7 @@ def test_new_service_starts_when_the_lost_node_is_confirmed_off(between):
     assert cluster.runs("pg", "beta")
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("between", ["other service", "empty"])
 @pytest.mark.parametrize("trouble", ["stopping", "maintenance", "lost while stopping"])
 def test_service_that_is_added_again_waits_for_a_member_that_still_runs_it(between, trouble):
@@ -101,6 +103,7 @@ def test_nodes_without_a_file_do_not_outvote_a_node_with_services(without):
     assert cluster.runs("db", "gamma")
 
 
+@pytest.mark.tier("all")
 def test_node_that_missed_the_removal_of_all_services_does_not_bring_them_back():
     cluster = started()
     stop(cluster, "gamma")

@@ -243,6 +243,7 @@ def broken_promises(steps):
     return list(violations(AMF_CONF, DB, attempts, cluster.nodes))
 
 
+@pytest.mark.tier("all")
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_file_reaches_all_nodes_or_none_under_random_faults(seed):
@@ -270,7 +271,7 @@ def commit_whatever_the_verdicts(self, new, decide=Round._decide):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("owner", "member", "fault", "steps", "promise"),
     [

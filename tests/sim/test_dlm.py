@@ -70,6 +70,7 @@ def boot(cluster, name):
     cluster.pass_time(2)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("at", ["beta", "gamma"], ids=["on the fencing node", "on another node"])
 def test_agent_waits_for_the_clusters_fence_and_adds_none(at):
     cluster = started()
@@ -101,6 +102,7 @@ def test_proof_outlasts_the_nodes_return_but_does_not_cover_a_later_failure():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all")
 def test_node_that_comes_back_clean_is_neither_fenced_nor_reported_off():
     cluster = started()
     cluster.fence_devices.fails = True
@@ -115,6 +117,7 @@ def test_node_that_comes_back_clean_is_neither_fenced_nor_reported_off():
     assert cluster.fence_devices.switched == []
 
 
+@pytest.mark.tier("all")
 def test_member_that_may_hold_locks_is_fenced_once_after_the_grace_period():
     cluster = started()
     agent = Agent(cluster, "alpha")
@@ -126,6 +129,7 @@ def test_member_that_may_hold_locks_is_fenced_once_after_the_grace_period():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all")
 def test_two_members_that_ask_about_each_other_leave_a_survivor():
     cluster = started(nodes=2)
     agents = {"alpha": Agent(cluster, "beta", "alpha"), "beta": Agent(cluster, "alpha", "beta")}
@@ -137,6 +141,7 @@ def test_two_members_that_ask_about_each_other_leave_a_survivor():
     assert cluster.fence_devices.switched == [("beta", "off")]
 
 
+@pytest.mark.tier("all")
 def test_release_by_a_watchdog_is_no_proof_so_the_agent_has_the_node_fenced():
     cluster = started({**FENCE, **WATCHDOG})
     cluster.fence_devices.fails = True
@@ -149,6 +154,7 @@ def test_release_by_a_watchdog_is_no_proof_so_the_agent_has_the_node_fenced():
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("keys", "reason"),
     [
@@ -180,6 +186,7 @@ def test_malformed_requests_are_refused():
     assert cluster.fence_devices.switched == []
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("how", ["standby", "stop", "restart", "stop in maintenance"])
 def test_file_system_is_unmounted_before_dlm_stops_and_nothing_is_fenced(how):
     cluster = started()

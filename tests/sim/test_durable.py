@@ -120,6 +120,7 @@ def test_journal_matches_the_state_in_memory(plan: Plan) -> None:
     assert compared
 
 
+@pytest.mark.tier("all")
 def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
     """A section that is newer than its head would silently differ from the copies on other nodes."""
     simulation = Simulation(parse(SLOW_DISK), trace=False)
@@ -139,6 +140,7 @@ def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch)
     assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
 
 
+@pytest.mark.tier("all")
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(5))
 def test_compiled_and_python_overwrites_write_the_same_journal(seed: int, monkeypatch: pytest.MonkeyPatch):
@@ -224,6 +226,7 @@ heal 30
 """
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("stalls_at", [10.08, 10.093, 10.11])
 def test_node_that_restarts_just_after_catching_up_is_no_source(stalls_at: float) -> None:
     result = run(parse(CAUGHT_UP_UNNOTICED.replace("10.093", str(stalls_at))))

@@ -66,6 +66,7 @@ def test_each_node_gets_a_whole_token_timeout_from_its_last_sign_of_life():
     assert_ring(found, (2, 3, 5), (2 + EARLY[0], 2 + EARLY[1]))
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("begin", [0.0, 0.1, 3.0, 4.9])
 def test_node_that_pauses_while_another_is_dead_stays(begin):
     found = checked(plan_of((0, "crash 1"), (begin, f"pause 3 {0.99 * TOKEN}"), nodes=4))
@@ -78,6 +79,7 @@ def test_pause_of_all_nodes_removes_none():
     assert {members for some in found.values() for _, members in some} <= {(1, 2, 3)}
 
 
+@pytest.mark.tier("all")
 def test_network_outage_shorter_than_the_token_timeout_removes_none():
     found = checked(plan_of((0, f"partition 1/2/3 {0.9 * TOKEN}"), nodes=3, network="knet=1"))
     assert {members for some in found.values() for _, members in some} <= {(1, 2, 3)}
@@ -89,6 +91,7 @@ def test_minority_forms_its_ring_before_the_majority():
     assert_ring(found, (3, 4, 5), (found[1][0][0], EARLY[1]))
 
 
+@pytest.mark.tier("all")
 def test_node_that_hears_the_others_but_is_not_heard_leaves_in_time():
     mute = [(0, f"cut 5 {nodeid} 20") for nodeid in (1, 2, 3, 4)]
     deaf = [(3, f"cut {nodeid} 5 20") for nodeid in (1, 2, 3, 4)]
@@ -97,12 +100,14 @@ def test_node_that_hears_the_others_but_is_not_heard_leaves_in_time():
     assert_ring(found, (1, 2, 3, 4), EARLY)
 
 
+@pytest.mark.tier("all")
 def test_halves_with_a_quorum_device_both_form_early():
     found = checked(plan_of((0, "partition 1,2/3,4 20"), nodes=4, quorum="provider=1 device=1"))
     assert_ring(found, (1, 2), EARLY)
     assert_ring(found, (3, 4), EARLY)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("network", ["", variant("knet=1")])
 def test_one_way_link_costs_one_token_timeout_and_one_probe_round(network):
     found = checked(plan_of((0, "cut 2 3 20"), network=network))

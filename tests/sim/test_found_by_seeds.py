@@ -36,6 +36,7 @@ FOUND = [
 ]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("name", "profile", "last"), FOUND)
 def test_generated_plan_detects_the_mutation(name, profile, last):
     for seed in (last, *range(SEEDS)):

@@ -62,6 +62,7 @@ def answer(history: History, pid: int, request: str) -> Answered:
     )
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     ("trouble", "seconds"),
     [

@@ -76,6 +76,7 @@ def test_unreachable_virtual_ip_is_a_failure(status):
     assert status(cluster, "gamma")[0] == 2
 
 
+@pytest.mark.tier("all")
 def test_virtual_ip_on_no_node_is_a_failure(status):
     cluster = started()
     for name in NAMES[:3]:
@@ -100,6 +101,7 @@ def test_failing_check_degrades_the_service_on_all_nodes_until_it_passes(status)
     assert status(cluster, "gamma")[0] == 0
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("obstacle", ["maintenance", "stuck"])
 def test_failed_check_is_a_failure_even_if_the_service_cannot_be_restarted(status, obstacle):
     cluster = started(DB.replace("OPTION", ""))
@@ -222,7 +224,7 @@ def tie_breaker(which):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("nodes", "keys", "quorum", "note", "release"),
     [

@@ -65,7 +65,7 @@ heal 50
 """
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(6))
 def test_key_changes_do_not_change_the_ring(seed):

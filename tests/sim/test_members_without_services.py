@@ -66,6 +66,7 @@ def test_voter_and_a_node_with_the_table_continue_the_term():
     assert (decision.lineage, decision.claim(Use.SERVICES)) == (lineage, Claim.EVERYTHING)
 
 
+@pytest.mark.tier("all")
 def test_restarted_daemon_renews_its_lease_while_another_member_is_awaited():
     cluster = started(service("vm", AGENT) + service("web", PROGRAM, "gamma beta"))
     cluster.node("alpha").guard.inject("stuck", "vm", 12)

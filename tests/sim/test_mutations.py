@@ -53,10 +53,10 @@ def first_detection(name: str, checkers: Sequence[Checker], expected: Collection
 
 
 def tier_of(name: str) -> str:
-    """Return `test` for one fault of each property, `ci` for the others with a small plan, or else `all`."""
-    if not small_plan(name):
-        return "all"
-    return "test" if name in FIRST.values() else "ci"
+    """Return `test` for one fault of each property, `ci` for the ledger's other faults, or else `all`."""
+    if small_plan(name) and name in FIRST.values():
+        return "test"
+    return "ci" if name in ledger_faults.MUTATIONS or name in MASKS else "all"
 
 
 @pytest.mark.parametrize("name", [variant(name, tier=tier_of(name)) for name in MUTATIONS])

@@ -117,7 +117,7 @@ def outcome(monkeypatch):
 
 
 @pytest.mark.tier("test")
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("steps", "edited_at", "nodes"),
     [
@@ -134,12 +134,14 @@ def test_shorter_stop_time_does_not_count_for_a_node_that_has_the_longer_one(
     assert not outcome(RELOADED + steps, define((1, 2, 3), agent(20.0), 1), edits)
 
 
+@pytest.mark.tier("all")
 def test_service_runs_twice_if_stop_times_are_not_compared(outcome, monkeypatch):
     monkeypatch.setattr(StopTimes, "digest", lambda self, nodeid: 1)
     edits = [(10, define((2, 3), agent(2.0), 2))]
     assert outcome(RELOADED + "10.1 reload 2", define((1, 2, 3), agent(20.0), 1), edits)
 
 
+@pytest.mark.tier("all")
 def test_table_that_never_had_quorum_waits_for_reports(outcome, monkeypatch):
     files = define((1, 2, 3), PROGRAM, 1)
     assert not outcome(EMPTY_TABLE, files)
@@ -232,6 +234,7 @@ LONGER_STOP_ELSEWHERE = f"""{THREE}heal 66
 """
 
 
+@pytest.mark.tier("all")
 def test_fresh_term_estimates_the_stop_time_of_an_absent_node_again(outcome):
     def prepare(network):
         define((1, 2), agent(2.0), 1, hosts=(1, 2))(network)

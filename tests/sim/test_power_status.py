@@ -58,6 +58,7 @@ def test_node_that_is_off_is_replaced_soon_after_the_token_timeout(count):
     assert not any(reports(cluster, nodeid) for nodeid in range(3, count + 1)), "only one member asks"
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("count", [2, 3])
 def test_outage_that_ends_before_the_consensus_timeout_changes_nothing(count):
     cluster = running(configured(count))

@@ -34,7 +34,7 @@ heal 26
 """
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("stuck", [Cpg, Ckpt], ids=["before votequorum", "after votequorum"])
 def test_loss_does_not_wait_for_synchronisation(
     monkeypatch: pytest.MonkeyPatch, stuck: type[Service]

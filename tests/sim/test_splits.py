@@ -199,26 +199,31 @@ def around(plan, at):
     return (plan.format(at=at + step * 0.0006) for step in range(-2, 3))
 
 
+@pytest.mark.tier("all")
 def test_command_that_only_one_side_applies_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (1, 2, 3))
     assert_pass(around(COMMAND, 3.0026))
 
 
+@pytest.mark.tier("all")
 def test_table_that_travels_through_a_ring_without_quorum_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (4, 3, 2), stop_time=12.0)
     assert_pass(around(MEETING, 5.0028))
 
 
+@pytest.mark.tier("all")
 def test_outdated_table_that_wins_a_merge_starts_no_service_twice(monkeypatch):
     prepare(monkeypatch, (1, 3), stop_time=12.0)
     assert not failure(NO_EPOCH)
 
 
+@pytest.mark.tier("all")
 def test_sides_of_a_split_that_would_choose_different_units_start_one(monkeypatch):
     prepare(monkeypatch, (2, 4, 3, 1), stop_time=8.0)
     assert not failure(TWO_CHOICES)
 
 
+@pytest.mark.tier("all")
 def test_majority_keeps_its_own_service_although_a_command_was_in_flight(monkeypatch):
     prepare(monkeypatch, (2, 1))
     for plan in around(OWN_SERVICE, 5.0018):
@@ -227,6 +232,7 @@ def test_majority_keeps_its_own_service_although_a_command_was_in_flight(monkeyp
         assert [one for one in events if one[0] in ("runs", "ended")] == [("runs", 2)]
 
 
+@pytest.mark.tier("all")
 def test_members_agree_on_a_command_that_precedes_the_term(monkeypatch):
     prepare(monkeypatch, (2, 1))
     assert_pass(around(JOINING, 6.02))

@@ -26,6 +26,7 @@ def running():
     return cluster
 
 
+@pytest.mark.tier("all")
 def test_without_the_rule_both_halves_grant_one_lock(monkeypatch):
     plan = parse(Path(__file__).with_name("found").joinpath("ledger-two-tie-breakers.plan").read_text())
     assert not run(plan).failed

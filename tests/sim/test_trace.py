@@ -207,7 +207,7 @@ def test_real_runs_have_a_repeatable_trace_that_ends_settled(seed: int) -> None:
     assert text == trace(run(make_plan(seed), trace=True, checkers=()))
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_traces_are_equal_whatever_the_hash_seed(tmp_path: Path) -> None:
     """Nothing may depend on the order of a set; PYTHONHASHSEED changes that of strings and bytes."""
     traces = []

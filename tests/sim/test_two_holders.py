@@ -230,6 +230,7 @@ def assert_needs_rule(plan, broken, monkeypatch, *patch):
     assert run(parse(plan)).violation.property == broken
 
 
+@pytest.mark.tier("all")
 def test_maintenance_does_not_waive_the_fence_that_protects_a_lock(monkeypatch):
     assert_needs_rule(PAUSED_IN_MAINTENANCE, "lock exclusion", monkeypatch, decision, "judge", by_time)
 
@@ -242,12 +243,14 @@ def test_outdated_table_with_a_higher_ring_id_frees_no_lock():
     assert_passes(REUSED_RING_IDS)
 
 
+@pytest.mark.tier("all")
 def test_maintenance_does_not_waive_the_fence_of_two_nodes(monkeypatch):
     more = "4 use 1 10 amf\n4 amf.order 1 10 maintenance_on cluster"
     plan = CONTENDED.format(third="", quorum="two_node=1 takeover=1", agent="/bin/off", more=more, others="1")
     assert_needs_rule(plan, "lock exclusion", monkeypatch, decision, "judge", by_time)
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_storage_fence_frees_no_lock_that_is_still_in_use(nodes, monkeypatch):
     pair = {"third": "", "quorum": "two_node=1", "more": "", "others": "1"}
@@ -283,10 +286,12 @@ def test_lease_of_a_new_disk_ends_before_a_fresh_term_grants():
     assert_passes(NEW_DISK)
 
 
+@pytest.mark.tier("all")
 def test_client_of_a_crashed_daemon_keeps_its_time_to_stop_through_two_terms(monkeypatch):
     assert_needs_rule(TWO_CRASHES, "lock exclusion", monkeypatch, Ledger, "wait_for_clients", lambda *_: None)
 
 
+@pytest.mark.tier("all")
 def test_mount_is_not_kept_after_a_pause_if_the_fence_cuts_no_power(monkeypatch):
     plan = parse(LONGER_TOKEN + "19 snapshot 1 1.5\n")
     assert not run(plan, checkers=[one_active.check]).failed
@@ -310,6 +315,7 @@ def test_fence_cannot_be_waived_for_a_node_that_may_keep_its_mount_after_a_pause
     assert cluster.wait(lambda: not beta.decision.requires_fence, 10)
 
 
+@pytest.mark.tier("all")
 def test_node_with_a_longer_token_timeout_does_not_undo_its_fence(monkeypatch):
     """Node 1 checks its access just after the fence, and before it has noticed the partition."""
     plan = parse(

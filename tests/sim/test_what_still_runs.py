@@ -93,6 +93,7 @@ def test_service_does_not_move_while_its_removed_step_is_an_orphan():
     assert cluster.running("vm", "VirtualDomain") == ["alpha"]
 
 
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     "new",
     [service("db", UNIT, "alpha"), service("db2", UNIT), service("db", PROGRAM, "alpha beta gamma")],
@@ -176,6 +177,7 @@ def test_claim_does_not_erase_an_orphan_that_still_runs():
     assert_moves_only_after_stop(cluster)
 
 
+@pytest.mark.tier("all")
 def test_member_stays_a_suspect_although_no_service_is_defined(monkeypatch):
     cluster = started(service("vm", AGENT))
     cluster.node("alpha").guard.inject("slow", "vm", 1000)

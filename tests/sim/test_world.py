@@ -111,6 +111,7 @@ def test_invalid_step_is_refused(step: str) -> None:
         Simulation(parse(text(2, f"0 {step}")), trace=False)
 
 
+@pytest.mark.tier("all")
 def test_watchdog_that_is_lost_without_quorum_is_known_when_the_ring_regains_it() -> None:
     plan = text(3, "3 unplug 3\n8 unvoted 1 8\n8 unvoted 2 8\n", quorum="device=1", heal=24)
     simulation = Simulation(parse(plan), trace=False)

@@ -243,7 +243,7 @@ def test_many_tracks_are_notified_and_removed_in_linear_time(map: Icmap) -> None
     assert time.process_time() - started < 0.3  # normally 10 ms; seconds if quadratic
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_insert_cost_is_independent_of_map_size(map: Icmap) -> None:
     """Inserts, iterates and deletes with 120,000 keys from one client."""
 

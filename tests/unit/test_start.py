@@ -91,7 +91,7 @@ print(*{{line.split("/")[-1].split(".so")[0] for line in open("/proc/self/maps")
 """
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("transport", ["udp", "udpu", "knet"])
 def test_unused_libraries_are_not_loaded(transport: str, tmp_path: Path) -> None:
     """Everything that is mapped is locked in memory."""

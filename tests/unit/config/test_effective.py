@@ -273,7 +273,7 @@ def test_multicast_group_is_derived_from_the_cluster_name() -> None:
     assert cluster_mcast_address("", 4) == "239.192.0.0"
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @given(st.text(), st.sampled_from([4, 6]), st.integers(0, 7))
 def test_group_is_always_multicast(name: str, family: int, link: int) -> None:
     text = name.encode("utf-8", "replace").decode()

@@ -141,7 +141,7 @@ def test_statically_configured_address_is_refused(network, guards, family):
     assert "already has it on eth0" in error
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_address_is_announced_repeatedly_and_on_request(network, guards, family):
     def mislead():
         network.hosts[3].ip(
@@ -173,7 +173,7 @@ def test_address_is_removed_when_the_lease_expires(network, guards, family):
     assert not has(network.hosts[1], family)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, family):
     first = guards[0]
     first.send(Lease(soon(3)))
@@ -201,7 +201,7 @@ def test_address_is_removed_when_the_executive_exits(network, guards, family):
     assert not has(network.hosts[1], family)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(
     ("address", "device", "why"),
     [

@@ -98,7 +98,7 @@ def test_run_reports_exit_status_and_output(guard):
     assert run(guard, "kill -USR1 $$").status == -signal.SIGUSR1
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("kind", [Run, Start])
 @pytest.mark.parametrize(
     ("program", "why"),
@@ -365,7 +365,7 @@ def test_lease_expiry_is_not_reported_when_nothing_runs(guard):
     assert guard.call(Stop, "web", TIMEOUT, answer=Stopped).problem == ""
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_renewed_lease_does_not_expire(guard):
     pid = background(guard, "sleep 1000")
     until = time.monotonic() + 2.5
@@ -449,7 +449,7 @@ def test_no_process_survives_the_death_of_guard_parent_or_executive(guard, tmp_p
     wait_until(lambda: not any(map(alive, pids)), TIMEOUT, "all have ended")
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.alone
 def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard):
     word = str(uuid.uuid4())
@@ -545,7 +545,7 @@ def test_failed_cleanup_is_repeated_without_waiting_for_another_service(guard, t
     assert not [text for text in guard.notices if "timed out" in text]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard, tmp_path):
     """The retry would send Clean again after new work has started."""
     stuck = tmp_path / "stuck"

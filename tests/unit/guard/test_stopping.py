@@ -18,7 +18,7 @@ def test_cleanup_gets_the_timeout_that_its_agent_was_told(tmp_path):
         assert record.cleanup_timeout("vm") == seconds
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_guard_reports_clean_only_after_a_successful_stop(tmp_path):
     guard, stuck = GuardClient(f"stopping-{os.getpid()}", tmp_path / "record"), tmp_path / "stuck"
     stuck.touch()

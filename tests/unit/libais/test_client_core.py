@@ -102,7 +102,7 @@ def server(tmp_path: Path) -> Iterator[Server]:
         server.stop()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_threads_signals_timeouts_fork_and_death(program: Path, server: Server, tmp_path: Path) -> None:
     output = tmp_path / "output"
     with output.open("w") as file:

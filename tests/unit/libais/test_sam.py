@@ -64,7 +64,7 @@ def test_dead_process_is_restarted_with_its_data() -> None:
     assert status == 7
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_a_silent_process_is_warned_and_then_killed() -> None:
     status, lines = run(
         """
@@ -114,7 +114,7 @@ def test_stopped_monitoring_detects_no_failure() -> None:
     assert run(program) == (5, ["once"])
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_failing_health_callback_causes_a_restart() -> None:
     status, lines = run(
         """

@@ -128,7 +128,7 @@ def state(sealer: Sealer) -> object:
     return peers, sealer.replies, sealer.counter
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(20))
 def test_random_traffic_matches_single_frame_sealer(seed: int) -> None:
     """Two receivers share a random seed. One opens batches, the other single datagrams."""

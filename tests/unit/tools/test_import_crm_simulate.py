@@ -77,7 +77,7 @@ MISREADS = {
 }
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("misread", MISREADS)
 def test_planted_misread_is_noticed(known, misread):
     right, wrong, expected = MISREADS[misread]

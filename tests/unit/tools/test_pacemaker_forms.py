@@ -287,7 +287,7 @@ def check_report(text, line):
     assert is_remarked or is_passed_on or is_users_own_word(text), changed
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", SAMPLES)
 def test_report_names_an_unknown_word_in_random_places(name):
     for text, line in random.Random(name).sample(list(insertions(name)), 15):
@@ -362,7 +362,7 @@ BAD = {
 }  # fmt: skip
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("name", BAD)
 def test_huge_deep_or_inconsistent_input_is_refused(name):
     make, message = BAD[name]

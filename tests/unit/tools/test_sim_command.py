@@ -66,7 +66,7 @@ def test_single_run_reports_its_speed(capsys: pytest.CaptureFixture[str]) -> Non
     assert "no violation found" in out
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_many_runs_in_two_processes(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seeds", "10-13", "--jobs", "2", "--json"]) == OK
     summary = json.loads(capsys.readouterr().out)
@@ -303,7 +303,7 @@ def children(pid: int) -> list[int]:
         return []
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(("number", "jobs"), [(signal.SIGINT, 2), (signal.SIGTERM, 1)])
 def test_signal_stops_all_worker_processes(number: signal.Signals, jobs: int, tmp_path: Path) -> None:
     """SIGINT as from a terminal, to the whole group; SIGTERM to the command alone."""

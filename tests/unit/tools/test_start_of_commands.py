@@ -66,7 +66,7 @@ def test_command_imports_only_the_expected_modules(name: str) -> None:
     assert {module for module in others if not module.startswith("_")} <= PYTHONS
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_command_starts_within_four_times_an_empty_interpreter(tmp_path: Path) -> None:
     """The fastest of several runs is used, because other load affects it least."""
     environment = {**os.environ, "PYTHONPYCACHEPREFIX": str(tmp_path), "PYTHONDONTWRITEBYTECODE": ""}

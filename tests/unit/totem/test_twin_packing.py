@@ -61,7 +61,7 @@ def message(draw: random.Random, net_mtu: int) -> list[bytes]:
     return [draw.randbytes(size()) for _ in range(draw.randint(0, 5))]
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(40))
 def test_random_streams(seed: int) -> None:
     draw = random.Random(seed)

@@ -54,7 +54,7 @@ class Pair:
         assert self.queue.miss_count == len(self.twin.misses)
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("head", STARTS)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_rings(seed: int, head: int) -> None:

@@ -172,7 +172,7 @@ def run_trace(seed: int) -> list[object]:
     return trace
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(15))
 def test_compiled_and_python_visits_give_the_same_trace(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ours = run_trace(seed)

@@ -482,7 +482,7 @@ def finish(side: Side) -> dict[str, object]:
     return side.result()
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("seed", range(12))
 def test_random_client_activity_gives_the_same_results(seed: int, sides: tuple[Side, Side]) -> None:
     compiled, plain = sides

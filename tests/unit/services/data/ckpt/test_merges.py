@@ -85,7 +85,7 @@ class Merges:
             self.programs[node].close(self.opened[node].pop())
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("first", range(0, 60, 30))
 def test_each_partition_has_the_last_change_that_reached_it(first):
     for seed in range(first, first + 30):

@@ -402,8 +402,8 @@ def test_number_of_tombstones_is_limited() -> None:
     assert len(one.ckpt.registry.tombstones) == CKPT_TOMBSTONES_MAX
 
 
-@pytest.mark.tier("ci", after=1)
-@pytest.mark.tier("ci", from_seed=3)
+@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all", from_seed=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_after_any_history_all_nodes_agree_and_leak_nothing(seed: int) -> None:
     """Clients write, open, close, unlink and exit while nodes are partitioned, merge, fail and restart."""

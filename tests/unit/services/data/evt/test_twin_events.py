@@ -97,8 +97,8 @@ def run_workload(seed: int) -> list[object]:
     return output
 
 
-@pytest.mark.tier("ci", after=1)
-@pytest.mark.tier("ci", from_seed=1)
+@pytest.mark.tier("all", after=1)
+@pytest.mark.tier("all", from_seed=1)
 @pytest.mark.parametrize("seed", range(20))
 def test_fast_path_matches_the_python_handlers(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ours = run_workload(seed)

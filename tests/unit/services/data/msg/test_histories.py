@@ -16,7 +16,7 @@ STEPS = 300
 CHOICES = list(product(("agreed", "safe"), ("later", "first"), ("go", "wait")))
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize(("guarantee", "removal", "partition"), CHOICES)
 @pytest.mark.parametrize("crashes", [0, 2])
 def test_acknowledged_message_is_queued_or_was_read(

@@ -79,7 +79,7 @@ class RandomMerges:
             node.context.events.clear()
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize("first", range(0, 120, 40))
 def test_each_partition_holds_exactly_the_messages_it_knows_as_unread(first):
     for seed in range(first, first + 40):

@@ -193,7 +193,7 @@ def test_journal_matches_the_queue_whatever_the_order_of_acks(seed):
             assert all(persistence.value_of(key) == value for key, value in service.entries.items())
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 def test_a_million_jobs_stay_within_the_size_and_cost_no_more_each():
     (node,), _ = cluster(1)
     batch = [b"8 bytes."] * 250

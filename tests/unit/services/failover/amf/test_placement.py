@@ -42,7 +42,7 @@ def moved(before: Plan, after: Plan, usable: list[int]) -> int:
     )
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.parametrize(
     "preferred", [each if max(each) < 4 else variant(each) for each in product(range(1, 6), range(6))]
 )
