@@ -56,7 +56,7 @@ cdef class SortQueue:
         cdef uint32_t i
         return {
             (self.first + i) & 0xFFFFFFFF: <object>self.slots[(self.first + i) % SORT_QUEUE_SIZE]
-            for i in range(SORT_QUEUE_SIZE)
+            for i in range(<uint32_t>SORT_QUEUE_SIZE)
             if self.slots[(self.first + i) % SORT_QUEUE_SIZE] is not NULL
         } if self.kept else {}
 
