@@ -9,7 +9,7 @@ from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.faults import make_plan
 from aisexec_tools.sim.plans.plan import parse
 
-pytestmark = pytest.mark.tier("ci", after=1)
+pytestmark = pytest.mark.tier("all", after=1)
 
 QUIET = """
 seed {seed}

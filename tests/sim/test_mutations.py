@@ -111,7 +111,7 @@ def test_mutations_are_fully_reverted() -> None:
     assert run(plan).history.records == before
 
 
-@pytest.mark.tier("ci", after=1)
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("service", SHOWS)
 def test_small_plans_pass_without_mutations(service: str) -> None:
     result = run(SHOWS[service])

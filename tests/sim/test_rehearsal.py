@@ -21,7 +21,7 @@ from aisexec_tools.sim.rehearsal.scenario import Run, Scenario, Setting, perform
 from aisexec_tools.sim.views.picture import svg
 from aisexec_tools.sim.views.trace import trace
 
-pytestmark = pytest.mark.tier("ci", after=1)
+pytestmark = pytest.mark.tier("all", after=1)
 
 PAGE = (Path(__file__).parents[2] / "docs" / "operating" / "rehearsing.md").read_text()
 

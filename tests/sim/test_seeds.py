@@ -28,6 +28,7 @@ def check(seed: int, profile: str) -> None:
     assert not result.failed, f"aisexec-sim --seed {seed} --profile {profile}\n{result.what}\n{result.crash}"
 
 
+@pytest.mark.tier("all", after=1)
 @pytest.mark.parametrize("first", range(0, MIXED, CHUNK))
 def test_mixed_faults(first: int) -> None:
     for seed in range(first, first + CHUNK):
