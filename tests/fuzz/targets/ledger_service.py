@@ -52,7 +52,7 @@ _NUMBERS: Final = (0, 1, 2, 3, 4, 7, 8, 77, 2**31, 2**32 - 1, 2**32, 2**63, 2**6
 def fuzz(data: bytes) -> None:
     """Assert that no daemon fails, and that the nodes still synchronise and answer operators.
 
-    A forged term can stop the services for good, so they are not checked.
+    A forged term can stop the services permanently, so they are not checked.
     """
     cluster = Failover("service web {\n run = /usr/sbin/nginx\n}\n").start()
     cluster.pass_time(0.1)
