@@ -150,6 +150,7 @@ def test_failover_when_the_node_stops_cleanly(env: WebCluster) -> None:
     assert env.outage() < 1
 
 
+@pytest.mark.alone
 def test_failover_when_the_node_loses_power(env: WebCluster) -> None:
     env.lose_power(1)
     env.wait_for(lambda answer: answer.node == "node2")
@@ -169,6 +170,7 @@ class TestFencing:
         return fence.section
 
     @pytest.mark.tier("ci")
+    @pytest.mark.alone
     def test_failover_does_not_wait_for_the_lease(self, env: WebCluster, fence: Fence) -> None:
         started_late = fence.off  # the others fence a node that takes longer to start than the lease lasts
         env.lose_power(1)

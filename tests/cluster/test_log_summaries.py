@@ -34,6 +34,7 @@ def seconds(line: str) -> float:
     return float(match[1])
 
 
+@pytest.mark.alone
 def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aas", FAST)
     cluster.start()

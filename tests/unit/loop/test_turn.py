@@ -243,12 +243,16 @@ def test_delivery_precedes_token_in_mixed_cluster(
         in_flight.append(ring.totem(1).stats.orf_token_tx - ring.totem(2).stats.orf_token_rx)
 
     monkeypatch.setattr(ring.drivers[2]._executive, "deliver", delivered)
-    for wide in (True, False):
+
+    def observe(*, wide: bool, size: int) -> int:
+        """Return the median: the order is fixed only if a message and the token arrive in one batch."""
         for nodeid in MEMBERS:
             ring.totem(nodeid).core.widen(wide)
-        for size in (10, 5000):
-            heard = len(in_flight)
+        in_flight.clear()
+        for sent in range(9):
             assert ring.totem(1).submit(GROUP_SYNC, [bytes(size)])
-            ring.wait(lambda heard=heard: len(in_flight) > heard)  # type: ignore[misc]
-    after = in_flight[0]
-    assert in_flight == [after, after, after + 1, after + 1]
+            ring.wait(lambda sent=sent: len(in_flight) > sent)  # type: ignore[misc]
+        return sorted(in_flight)[len(in_flight) // 2]
+
+    for size in (10, 5000):
+        assert observe(wide=True, size=size) + 1 == observe(wide=False, size=size)
