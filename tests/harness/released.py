@@ -1,4 +1,7 @@
-"""Builds earlier releases from this repository's history, so that tests can run them beside today's code."""
+"""Builds earlier releases from this repository's history, so that tests can run them beside today's code.
+
+    python -m tests.harness.released     builds the previous release now, and not when a test first needs it
+"""
 
 from __future__ import annotations
 
@@ -64,3 +67,10 @@ def _make_environment(checkout: Path) -> None:
     names = {"base": str(environment), "platbase": str(environment)}
     paths = Path(sysconfig.get_path("purelib", vars=names)) / "released.pth"
     paths.write_text(f"{checkout}\n{sysconfig.get_path('purelib')}\n")
+
+
+if __name__ == "__main__":
+    try:
+        released()
+    except pytest.skip.Exception as missing:
+        print(f"The upgrade tests will be skipped. Each {missing}")
