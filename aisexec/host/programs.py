@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from aisexec.config.types.cluster import DLM_AGENT
+from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.host.machine import AGENTS_COMMANDS
 from aisexec.services.base.programs import Command, Mount, ProgramEvent, Resumed
@@ -265,7 +266,8 @@ class GuardedPrograms:
     def _handle(self, report: protocol.Report) -> None:
         if isinstance(report, protocol.Notice):
             # An older guard rejects newer requests, which is harmless because nothing waits for its answer.
-            self._log(LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE, report.text)
+            priority = LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE
+            self._log(priority, without_wrappers(report.text))
             return
         self._unanswered = None
         if isinstance(report, protocol.Alive):
@@ -284,6 +286,8 @@ class GuardedPrograms:
             self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""
             report = protocol.Clean(why or report.reason)
+        if isinstance(report, protocol.Stopped):
+            report = report._replace(problem=without_wrappers(report.problem))
         self._deliver(report)
 
     def _resume(self, report: protocol.AllHeld) -> None:

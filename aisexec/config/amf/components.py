@@ -16,15 +16,7 @@ from aisexec.config.amf.identity import identity
 from aisexec.config.amf.standby import REPLICAS
 from aisexec.config.amf.steps import STOP_COMMAND, Step
 from aisexec.config.types.cluster import DEFAULT_TIMES, OCF_ROOT, Check, Component, Kind, Recovery, Times
-
-KILL_UNIT: Final = """\
-systemctl stop --no-block "$0"
-systemctl kill --signal=SIGKILL "$0" 2>/dev/null
-exec systemctl stop "$0"
-"""
-"""Cleanup script for a systemd unit. It kills the unit, because other nodes do not wait for a slow stop.
-Queuing the stop first keeps systemd from restarting the unit.
-"""
+from aisexec.config.types.wrappers import KILL_UNIT
 
 MOUNT_TIMES: Final = Times(instantiate=300.0)
 """A mount gets a long start timeout, because it may have to replay the file system's journal."""
@@ -83,7 +75,7 @@ def _systemd(step: Step, builder: Builder) -> Component | None:
         Kind.COMMANDS,
         instantiate=("systemctl", "start", name),
         terminate=("systemctl", "stop", name),
-        cleanup=("/bin/sh", "-c", KILL_UNIT, name),
+        cleanup=(*KILL_UNIT, name),
         check=_check(step, builder, alive),
         times=_times(step, builder),
     )

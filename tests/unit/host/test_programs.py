@@ -9,6 +9,7 @@ from pathlib import Path
 import gevent
 import pytest
 
+from aisexec.config.types.wrappers import KILL_UNIT, STOP_REPLICA, UNLESS_MISSING
 from aisexec.host.programs import GuardedPrograms
 from aisexec.services.base.programs import (
     Addressed,
@@ -78,6 +79,31 @@ def test_run_start_and_stop(service):
     assert service.next() == Started(4, "")
     programs.stop(5, "web", TIMEOUT)
     assert service.next() == Stopped(5, "")
+
+
+@pytest.mark.parametrize(
+    ("wrapped", "shown"),
+    [
+        ((*STOP_REPLICA, "pgsql", "stop"), "pgsql stop"),
+        ((*UNLESS_MISSING, *KILL_UNIT, "web.service"), "systemctl stop web.service"),
+        (("/bin/sh", "-c", "pgsql stop"), "/bin/sh -c pgsql stop"),
+    ],
+    ids=["replica", "unit", "the user's own shell"],
+)
+def test_failed_stop_names_the_users_command(service, tmp_path, wrapped, shown):
+    """The history, status and alerts quote `Stopped`. When the lease expires, the log has the text."""
+    for name in ("pgsql", "systemctl"):
+        (tmp_path / name).write_text(f"#!/bin/sh\n[ -e {tmp_path}/repaired ] || {{ echo busy; exit 1; }}\n")
+        (tmp_path / name).chmod(0o755)
+    service.programs.run(1, "db", Command(("true",), {"PATH": f"{tmp_path}:/bin"}, wrapped), TIMEOUT)
+    assert service.next().status == 0
+    service.programs.stop(2, "db", TIMEOUT)
+    problem = service.next().problem
+    service.renew(0)
+    service.next()
+    (tmp_path / "repaired").touch()
+    assert problem.startswith(f"{shown} failed with status 1: busy")
+    assert f"db: {problem}" in service.lines
 
 
 def test_process_watches_and_addresses(service):

@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import META, OCF_ROOT, Check, Component
+from aisexec.config.types.wrappers import STOP_REPLICA
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.names import resource_name
 
@@ -37,16 +38,6 @@ FEATURE_SET: Final = "3.16.2"
 METADATA_TIMEOUT: Final = 10.0
 START_TIMEOUT, STOP_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 60.0, 30.0, 20.0, 10.0
 """The default timeouts and monitor interval in seconds, used if neither amf.conf nor the agent sets them."""
-
-STOP_REPLICA: Final = (
-    f'"$0" "$1" && exit; failure=$?; {META}name=monitor "$0" monitor;'
-    f' case $? in 8|9|191) {META}name=demote "$0" demote; exec "$0" "$1";; esac; exit $failure'
-)
-"""A script that stops a replica, and demotes it if the agent refuses to stop a promoted one.
-
-The guard stops a primary by itself when the lease expires. It tries the stop first, because a demotion may
-restart the database, and all actions share the stop timeout for which the other nodes wait.
-"""
 
 METADATA_CACHE_SIZE: Final = 64
 """The number of agents whose parsed metadata is cached."""
@@ -133,7 +124,7 @@ def build_command(
     stop = _action_variables(Action("stop", component.times.terminate))
     variables = (f"{name}={value}" for name, value in {**more, **_action_variables(action)}.items())
     argv = "env", *variables, program, action.name
-    ending = ("/bin/sh", "-c", STOP_REPLICA) if component.promotes else ()
+    ending = STOP_REPLICA if component.promotes else ()
     return Command(argv, {**env, **stop}, (*ending, *component.terminate), last=component.carries)
 
 

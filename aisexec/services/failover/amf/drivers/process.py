@@ -9,10 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Check, Component, Kind, Times
+from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec.services.failover.amf.drivers.systemd import UNLESS_MISSING, is_inconclusive
+from aisexec.services.failover.amf.drivers.systemd import is_inconclusive
 
 NO_OPERATION: Final = ("true",)
 """A command that only carries a stop command to the guard."""

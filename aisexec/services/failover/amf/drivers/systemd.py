@@ -18,11 +18,6 @@ SHOW_LOAD_STATE: Final = ("systemctl", "show", "--property=LoadState", "--value"
 MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 """The values of LoadState in which a unit cannot be started, with their descriptions."""
 
-UNLESS_MISSING: Final = ("/bin/sh", "-c", '"$@" || { status=$?; [ $status = 5 ] || exit $status; }', "sh")
-"""A prefix for a command that stops a unit. systemctl exits with 5 only if the unit neither exists nor runs,
-and such a unit counts as stopped.
-"""
-
 STOPPED_STATES: Final = ("inactive", "failed")
 """The values of ActiveState in which a unit neither runs nor is about to."""
 

@@ -1,0 +1,47 @@
+"""The shell scripts that wrap stop commands, and their removal from what an operator reads."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.config.types.cluster import META
+
+KILL_UNIT: Final = (
+    "/bin/sh",
+    "-c",
+    'systemctl stop --no-block "$0"\n'
+    'systemctl kill --signal=SIGKILL "$0" 2>/dev/null\n'
+    'exec systemctl stop "$0"\n',
+)
+"""A prefix for the name of a systemd unit. It kills the unit, because other nodes do not wait for a slow
+stop. Queuing the stop first keeps systemd from restarting the unit. It is part of the configuration digest.
+"""
+
+UNLESS_MISSING: Final = ("/bin/sh", "-c", '"$@" || { status=$?; [ $status = 5 ] || exit $status; }', "sh")
+"""A prefix for a command that stops a unit. systemctl exits with 5 only if the unit neither exists nor runs,
+and such a unit counts as stopped.
+"""
+
+STOP_REPLICA: Final = (
+    "/bin/sh",
+    "-c",
+    f'"$0" "$1" && exit; failure=$?; {META}name=monitor "$0" monitor;'
+    f' case $? in 8|9|191) {META}name=demote "$0" demote; exec "$0" "$1";; esac; exit $failure',
+)
+"""A prefix for the command that stops a replica. It demotes a promoted one that the agent refuses to stop.
+
+The guard stops a primary by itself when the lease expires. It tries the stop first, because a demotion may
+restart the database, and all actions share the stop timeout for which the other nodes wait.
+"""
+
+_SHOWN_AS: Final = {KILL_UNIT: "systemctl stop ", UNLESS_MISSING: "", STOP_REPLICA: ""}
+
+
+def without_wrappers(text: str) -> str:
+    """Return a text from the guard, which quotes whole command lines, with only the wrapped commands.
+
+    The daemon does this, because the guard may be of an older release.
+    """
+    for wrapper, shown in _SHOWN_AS.items():
+        text = text.replace(" ".join(wrapper) + " ", shown)
+    return text
