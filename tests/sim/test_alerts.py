@@ -7,6 +7,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.failover.alerts import deliveries
+from aisexec.services.failover.alerts.limits import TRANSITION_TIME
 from aisexec.services.failover.alerts.messages import SERVICE
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
@@ -17,6 +18,7 @@ pytestmark = pytest.mark.tier("ci")
 
 WEB = "service web {\n run = /usr/sbin/nginx\n%s}\n"
 ALERT = "alert = /bin/page\n"
+PAGER = "alert a {\n run = /bin/page\n events = service_failed\n}\n"
 HOOKS = "".join(f"on_{state} = /bin/{state}\n" for state in ("active", "standby", "failed", "stopped"))
 QUIET = 6.0
 """The seconds after which everything that has happened has been reported."""
@@ -124,6 +126,39 @@ def test_service_that_crashes_on_every_node_is_reported():
         node.guard.kill("web")
     cluster.pass_time(35)
     assert "service_failed" in [one[1] for one in sent(cluster)]
+
+
+@pytest.mark.parametrize("scope", ["cluster", "alpha"])
+def test_service_that_is_stopped_by_hand_in_maintenance_is_no_failure(scope):
+    cluster = started(PAGER + WEB % "")
+    assert cluster.order(Operation.MAINTENANCE_ON, scope) == "OK"
+    cluster.node("alpha").guard.kill("web")
+    cluster.pass_time(TRANSITION_TIME + QUIET)
+    assert cluster.order(Operation.MAINTENANCE_OFF, scope) == "OK"
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(QUIET)
+    assert sent(cluster, "a") == []
+
+
+@pytest.mark.parametrize("scope", ["cluster", "alpha"])
+def test_node_that_is_lost_in_maintenance_counts_as_a_failure_only_afterwards(scope):
+    cluster = started(PAGER + WEB % "")
+    assert cluster.order(Operation.MAINTENANCE_ON, scope) == "OK"
+    cluster.node("alpha").power_off()
+    cluster.pass_time(TRANSITION_TIME + QUIET)
+    assert sent(cluster, "a") == []
+    assert cluster.order(Operation.MAINTENANCE_OFF, scope, at="beta") == "OK"
+    cluster.pass_time(QUIET)
+    assert sent(cluster, "a") == [("beta", "service_unknown", "alpha")]
+
+
+def test_maintenance_of_another_node_hides_no_failure():
+    cluster = started(PAGER + WEB % " nodes = alpha beta\n")
+    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
+    cluster.node("alpha").guard.inject("fail", "web", 1000)
+    cluster.node("alpha").guard.kill("web")
+    cluster.pass_time(TRANSITION_TIME + QUIET)
+    assert [one[1] for one in sent(cluster, "a")] == ["service_failed"]
 
 
 def test_event_is_repeated_with_its_id_if_the_sender_dies_or_loses_its_guard():

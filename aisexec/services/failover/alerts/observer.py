@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.layouts.amf import Entity
@@ -111,7 +112,7 @@ class Observer:
         for instance in instances[first:end]:
             health = service_health(view, instance)
             yield from self._of_place(view, instance, health)
-            yield from self._of_health(view, health)
+            yield from self._of_health(view, instance, health)
         self._next_service = end if end < len(instances) else 0
 
     # Comparing.
@@ -211,11 +212,13 @@ class Observer:
             nodeid = _nodeid(view, min(new - old))
             yield self._event(subject, state, EventKind.SERVICE_MOVED, text, health.name, nodeid)
 
-    def _of_health(self, view: View, health: ServiceHealth) -> Iterator[Change]:
+    def _of_health(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = HEALTH + health.name, health.state.name
         before = self._state(subject)
         if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
             yield self._silent(subject, state)
+        elif health.state in (Health.FAILED, Health.UNKNOWN) and _is_left_to_operator(view, instance):
+            self._is_due(subject, before or "")  # the time to recover begins when maintenance ends
         elif self._is_due(subject, state, in_transition=health.in_transition):
             if health.state in _PROBLEMS:
                 kind, words = _PROBLEMS[health.state]
@@ -227,6 +230,17 @@ class Observer:
             last_place = (self._state(PLACE + health.name) or "").partition(", ")[0]
             nodeid = _nodeid(view, health.active[0] if health.active else last_place)
             yield self._event(subject, state, kind, text, health.name, nodeid)
+
+
+def _is_left_to_operator(view: View, instance: Instance) -> bool:
+    """Return True if a service is in maintenance, where an operator may stop it or its daemon on purpose."""
+    table, group = view.table, view.table.cluster.groups[instance.group]
+    holders = [number for number, one in table.assignments[instance.number].items() if one.may_be_active]
+    if len(holders) > 1 and has_single_active(group):  # running twice is never intended
+        return False
+    nodes = {table.cluster.units[number].nodeid for number in holders}
+    nodes |= table.orphans.get(instance.number, set())
+    return all(map(table.is_in_maintenance, nodes or table.nodes_of(group) or {0}))
 
 
 def _nodeid(view: View, name: str) -> int:
