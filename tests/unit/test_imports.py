@@ -96,7 +96,7 @@ MAY_IMPORT: dict[str, set[str]] = {
             "aisexec.services.configuration.distribution.messages",
             "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
         }
-        for name in ("changing", "config", "files_client", "init", "membership", "new_nodes")
+        for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
     },
     # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),

@@ -15,6 +15,7 @@ from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.new_nodes import START, copy_commands, default_key_path, parse_node
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.scripts import own_scripts
 
 
 @contextmanager
@@ -64,10 +65,14 @@ def add(word: str, nodeid: int | None) -> int:
     paths = [path for name, path in file_paths(state.path).items() if loaded[name] is not None]
     if not file.value("totem", "key"):
         paths.append(file.value("totem", "keyfile") or default_key_path())
-    copies = copy_commands(paths, node)
-    steps = [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
+    scripts = own_scripts(filter(None, loaded.values()))
+    copies = copy_commands([*paths, *scripts], node)
+    needs = f"{node.name} needs these scripts, which the configuration names: {', '.join(scripts)}"
+    steps = [needs] if scripts else []
+    steps += [f"Install aisexec and the services' programs on {node.name}, and copy the files to it:"]
     steps += [*(f"    {command}" for command in copies), f"Then run this on {node.name}:", f"    {START}"]
-    output.result({**document, "added": node.name, "next_steps": [*copies, START]}, "\n".join([text, *steps]))
+    document |= {"added": node.name, "scripts": scripts, "next_steps": [*copies, START]}
+    output.result(document, "\n".join([text, *steps]))
     return output.OK
 
 
