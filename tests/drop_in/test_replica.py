@@ -8,9 +8,11 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -50,6 +52,17 @@ def examples(nodes: list[str]) -> list[str]:
     ]
 
 
+def with_scripts(page: list[str], directory: Path) -> str:
+    """Write the page's scripts to a directory, and return its amf.conf with their paths."""
+    service = page[0]
+    for name, script in zip(("follow-primary", "pg_ctl"), page[1:3], strict=True):
+        program = directory / name
+        program.write_text(script)
+        program.chmod(0o755)
+        service = service.replace(f"/etc/corosync/{name}", str(program))
+    return service
+
+
 class Replicas:
     """A cluster in which each node has its own disk at /srv/pg."""
 
@@ -57,15 +70,11 @@ class Replicas:
         self.cluster = Cluster(mix, directory / "cluster", settings)
         nodes = self.cluster.nodes
         names = [f"node{nodeid}" for nodeid in nodes]
-        service, script, keys, access = examples(names)[:4]
-        program = directory / "follow-primary"
-        program.write_text(script)
-        program.chmod(0o755)
+        page = examples(names)
+        service, (keys, access) = with_scripts(page, directory), page[3:5]
         first = directory / "data"
         for nodeid, node in nodes.items():
-            (node.directory / "amf.conf").write_text(
-                service.replace("/etc/corosync/follow-primary", str(program))
-            )
+            (node.directory / "amf.conf").write_text(service)
             disk = node.directory / "disk"
             disk.mkdir()
             shutil.chown(disk, "postgres", "postgres")
@@ -188,6 +197,113 @@ def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None
             server, input="select n from numbers\n", capture_output=True, text=True, timeout=60
         )
         assert f'n = "{lost}"' in rows.stdout, rows.stderr
+
+
+class Pair(Replicas):
+    """Two nodes with a fence device, and a client."""
+
+    def __init__(self, directory: Path) -> None:
+        need("aa")
+        self.fence = Fence(directory)
+        super().__init__("aa", directory, Settings(quorum={"two_node": 1}, extra=self.fence.section))
+
+    def start(self) -> tuple[Node, Node]:
+        """Wait for an acknowledged row and a synchronous replica. Return the primary and the replica."""
+        self._client = self.cluster.network.add_host(9)
+        self.writer = writer = Writer(self._client)
+        self.cluster.start()
+        create = "create table if not exists numbers (n int)"
+        wait_until(lambda: writer.ask(create) is not None, 3 * TIMEOUT, self.logs)
+        wait_until(self.can_take_over, 3 * TIMEOUT, self.logs)
+        wait_until(writer.write, TIMEOUT, self.logs)
+        primary = primary_of(self.cluster)
+        return primary, next(node for node in self.cluster.nodes.values() if node is not primary)
+
+    @contextmanager
+    def load(self, *options: str) -> Iterator[subprocess.Popen[str]]:
+        """Run pgbench against the virtual IP. The writer has written a row after its first transactions."""
+        words = [str(PROGRAMS / "pgbench"), "-h", VIRTUAL, "-U", "postgres"]
+        command(*self._client.enter([*words, "--initialize", "--scale=4", "postgres"]))
+        entered = self._client.enter([*words, *options, "postgres"])
+        with subprocess.Popen(entered, stdout=subprocess.PIPE, text=True) as pgbench:
+            try:
+                has_begun = "select count(*) > 0 from pgbench_history"
+                wait_until(lambda: self.writer.ask(has_begun) == "t\n", TIMEOUT, self.logs)
+                wait_until(self.writer.write, TIMEOUT, self.logs)
+                yield pgbench
+            finally:
+                pgbench.kill()
+
+    def wait_for_writes_on(self, node: Node) -> None:
+        """Keep writing until the node has acknowledged a row, and check that no row is lost."""
+
+        def is_served() -> bool:
+            has_address = VIRTUAL in node.host.ip("address")
+            return self.writer.write() and has_address
+
+        wait_until(is_served, 5 * TIMEOUT, self.logs)
+        print(f"seconds without the database: {self.writer.outage:.1f}", file=sys.stderr)
+        wait_until(lambda: not self.writer.lost(), TIMEOUT, self.logs)
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("hung", ["everything", "postmaster"])
+def test_hung_primary_is_replaced_without_waiting_for_demote_or_stop(directory: Path, hung: str) -> None:
+    """The outage is only printed, because a busy machine stretches it. Its waits are bounded instead."""
+    waits = re.findall(r"(?:every = |check_timeout = |stop_escalate=|--timeout=)(\d+)", PAGE.read_text())
+    assert len(waits) == 4
+    assert sum(map(int, waits)) <= 30, "that leaves 15 of the page's 45 seconds for the agent's actions"
+    env = Pair(directory)
+    with env.cluster:
+        primary, replica = env.start()
+        with env.load("--client=4", "--time=300"):
+            postmaster = (primary.directory / "disk/data/postmaster.pid").read_text().split()[0]
+            env.writer.outage = 0.0
+            os.kill(int(postmaster), signal.SIGSTOP)
+            for child in command("pgrep", "-P", postmaster).split() if hung == "everything" else ():
+                with suppress(ProcessLookupError):
+                    os.kill(int(child), signal.SIGSTOP)
+            env.wait_for_writes_on(replica)
+        history = amf(replica, "history")
+        assert "pgsql failed: timed out" in history
+        assert "cannot be stopped" not in history
+        assert env.fence.off == []
+        wait_until(env.can_take_over, 5 * TIMEOUT, env.logs)
+
+
+@pytest.mark.timeout(400)
+def test_load_causes_no_failover(directory: Path) -> None:
+    env = Pair(directory)
+    with env.cluster:
+        primary, _ = env.start()
+        with env.load("--client=64", "--jobs=2", "--time=60") as pgbench:
+            print(pgbench.communicate(timeout=180)[0], file=sys.stderr)
+            assert pgbench.returncode == 0, env.logs()
+        assert primary_of(env.cluster) is primary
+        assert "failed" not in amf(primary, "history")
+
+
+@pytest.mark.timeout(400)
+def test_database_leaves_a_full_disk(directory: Path) -> None:
+    """Each disk is a tmpfs, which becomes full when it is shrunk to what it holds."""
+    env = Pair(directory)
+    with ExitStack() as undo:
+        for node in env.cluster.nodes.values():
+            disk = node.directory / "disk"
+            content = disk.rename(node.directory / "content")
+            disk.mkdir()
+            command("mount", "-t", "tmpfs", "-o", "size=2G", "none", str(disk))
+            undo.callback(command, "umount", "--lazy", str(disk))
+            command("cp", "-a", f"{content}/.", str(disk))
+        undo.enter_context(env.cluster)
+        primary, replica = env.start()
+        disk = primary.directory / "disk"
+        env.writer.outage = 0.0
+        command("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + 2**16}", str(disk))
+        env.wait_for_writes_on(replica)
+        assert "/srv/pg has 0M free, less than 1G" in amf(replica, "why", "db")
+        command("mount", "-o", "remount,size=2G", str(disk))
+        wait_until(env.can_take_over, 5 * TIMEOUT, env.logs)
 
 
 def amf(node: Node, *words: str) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 from aisexec_tools.lab import command
 from tests.drop_in.cluster import ClusterNode
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer
-from tests.drop_in.test_replica import examples
+from tests.drop_in.test_replica import examples, with_scripts
 from tests.failover.pair import GROUP, VIRTUAL, Ours, Pacemakers, Pair
 from tests.failover.rows import SHORT, Row
 from tests.harness.answers import Answer
@@ -41,7 +41,7 @@ class Replicated(Pair):
 
     def _disk(self, image: Path) -> Path:
         """Create a disk image that holds a new database."""
-        _, _, keys, access, *_ = self._page
+        _, _, _, keys, access, *_ = self._page
         with image.open("wb") as file:
             file.truncate(SIZE)
         command("mkfs.ext4", "-q", str(image))
@@ -118,11 +118,7 @@ class OurReplicas(Replicated, Ours):
 
     @property
     def services(self) -> str:
-        service, script, *_ = self._page
-        program = self.directory / "follow-primary"
-        program.write_text(script)
-        program.chmod(0o755)
-        return service.replace("/etc/corosync/follow-primary", str(program))
+        return with_scripts(self._page, self.directory).replace("/srv/pg 1G", "/srv/pg 64M")
 
     def is_ready(self) -> bool:
         return super().is_ready() and self.follows(OUR_ATTRIBUTE, "db.pgsql")
@@ -181,7 +177,7 @@ class PacemakerReplicas(Replicated, Pacemakers):
 
     @property
     def resources(self) -> str:  # type: ignore[override]
-        service = self._page[0].replace("\\\n", " ")
+        service = with_scripts(self._page, self.directory).replace("\\\n", " ")
         line = next(line for line in service.splitlines() if "agent =" in line)
         words = shlex.split(line.partition("pgsql ")[2])
         pairs = (word.partition("=") for word in words)
