@@ -6,13 +6,11 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from aisexec.config.drbd import pacemaker_handler
 from aisexec.config.explain import check_report, explain, protection_report, store_report, takeover_report
 from aisexec.config.load import Loaded, load
 from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
-from aisexec.config.missing import strictly_effective
 from aisexec.config.model import Effective
-from aisexec.config.unit_order import ordered_after_daemon
+from aisexec.config.objections import searching_files, strictly_effective
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 from aisexec.options import Options
@@ -59,7 +57,7 @@ def read_configuration(
         machine = replace(machine, require_rdma_device=lambda: None, rdma_port=lambda address, index: None)
     if thoroughly:
         machine = replace(machine, describe_agent=describe_agent, describe_resource=describe_resource)
-        machine = replace(machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon)
+        machine = searching_files(machine)
     return loaded, machine, strictly_effective(loaded, machine, strict)
 
 

@@ -180,7 +180,8 @@ class Addresses:
             # Use a host prefix, so that removing the address takes no route or other address with it.
             return Assigned(family, address, 8 * len(address), index, permanent=False)
         if not device:
-            raise ValueError("no network device has an address in this subnet; set one, as in device = eth0")
+            advice = f"name the device, as in address = {text} eth0"
+            raise ValueError(f"no network device has an address in this subnet; {advice}")
         try:
             index = socket.if_nametoindex(device)
         except OSError:

@@ -99,6 +99,9 @@ class Netlink:
         self._socket.settimeout(REPLY_TIMEOUT)
         self._serial = 0
 
+    def close(self) -> None:
+        self._socket.close()
+
     def assigned(self) -> list[Assigned]:
         payload = _ADDRESS.pack(socket.AF_UNSPEC, 0, 0, 0, 0)
         return [

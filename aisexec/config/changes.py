@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from aisexec.config.grammar import Item, Section
 from aisexec.config.problems import Where
-from aisexec.config.schema import keys, transport_named
+from aisexec.config.schema import OLD_SECTIONS, keys, open_sections, section_docs, transport_named
 from aisexec.config.secrets import NOT_SHOWN, SECRET, may_be_secret
 
 
@@ -19,6 +19,13 @@ class Effect(Enum):
     NOW = "in force now"
     RESTART = "takes effect when the daemon is restarted"
     NEVER = "has no effect"
+    OTHERS = "is now in cmap; the program that reads it may need a restart"
+    """The key is not in the schema, but a program such as corosync-qdevice may read it."""
+
+    @property
+    def is_warning(self) -> bool:
+        """True if the change does not do now what its author expects."""
+        return self in (Effect.RESTART, Effect.NEVER)
 
 
 class Change(NamedTuple):
@@ -96,4 +103,13 @@ def _effect(path: str, key: str, transport: str) -> Effect:
     change = _known(transport).get((path, key))
     if change in ("live", "reload"):
         return Effect.NOW
+    if change is None and _is_for_others(path):
+        return Effect.OTHERS
     return Effect.RESTART if change == "start" else Effect.NEVER
+
+
+def _is_for_others(path: str) -> bool:
+    """Return True if a key in this section that the schema does not list is more than a mistake."""
+    if not path or any(f"{path}.".startswith(f"{old}.") for old in OLD_SECTIONS):
+        return False
+    return path in open_sections() or path not in section_docs()

@@ -6,10 +6,10 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Container, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
@@ -48,6 +48,15 @@ class LocalAddress(Protocol):
     @property
     def prefix(self) -> int:
         """The prefix length in bits."""
+
+
+class OwnUnit(NamedTuple):
+    """A systemd unit that starts a service's program at boot."""
+
+    name: str
+    """The unit to disable."""
+    has_same_files: bool
+    """False if the service's command names a file that the unit does not, as a second instance would."""
 
 
 def _no_addresses(_name: str) -> list[IPAddress]:
@@ -147,6 +156,12 @@ class Machine:
     """Raises RdmaError if the RDMA libraries are missing or find no device."""
     rdma_port: Callable[[str, int], Port | None] = lambda address, interface_index: None
     """Returns the RDMA port of a local address, or None if not searched. Raises RdmaError if it has none."""
+    own_unit: Callable[[Sequence[str]], OwnUnit | None] = lambda command: None
+    """Returns the unit that starts a command's program at boot, or None if none does or not searched."""
+    has_subnet: Callable[[str], bool] = lambda address: True
+    """Returns True if a network device is in the subnet of ADDRESS/PREFIX, or if that is unknown."""
+    has_network_device: Callable[[str], bool] = lambda name: True
+    """Returns True if the network device exists, or if that is unknown."""
 
 
 def is_public(path: str) -> bool:
@@ -190,6 +205,8 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         is_public=is_public,
         require_rdma_device=_require_rdma_device,
         rdma_port=_rdma_port,
+        has_subnet=has_subnet,
+        has_network_device=lambda name: interface_index(name) is not None,
     )
 
 
@@ -252,8 +269,18 @@ def interface_index(name: str) -> int | None:
     """Return the index of a network interface, or None if it does not exist."""
     try:
         return socket.if_nametoindex(name)
-    except OSError:
+    except (OSError, ValueError):
         return None
+
+
+def has_subnet(address: str) -> bool:
+    """Return True if the guard would find a device for a virtual IP by its subnet, or if that is unknown."""
+    from aisexec_guard.addresses import subnet_device  # most nodes have no amf.conf
+    from aisexec_guard.netlink import Netlink
+
+    with suppress(OSError, ValueError), closing(Netlink()) as netlink:
+        return subnet_device(address, netlink.assigned()) is not None
+    return True
 
 
 def directory_problem(path: str) -> str:

@@ -32,6 +32,8 @@ class Problem:
     exit_code: ExitCode = ExitCode.MAIN_CONFIG_READ
     may_pass: bool = False
     """True if the error may disappear once the network is up, which can be late during boot."""
+    is_objection: bool = False
+    """True for a warning that becomes an error in a change that can still be refused; see objections.py."""
 
     def __str__(self) -> str:
         text = f"{self.where}: {'warning: ' if self.warning else ''}{self.what}"
@@ -57,6 +59,10 @@ class Problems:
 
     def warning(self, where: Where, what: str, write: str = "") -> None:
         self.found.append(Problem(where, what, write, warning=True))
+
+    def objection(self, where: Where, what: str, write: str) -> None:
+        """Report a fact about this machine that keeps a service from working, but not the daemon."""
+        self.found.append(Problem(where, what, write, warning=True, is_objection=True))
 
     @property
     def errors(self) -> list[Problem]:

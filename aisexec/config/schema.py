@@ -278,7 +278,8 @@ def _section_spec(name: str, section: Section, spec: Any, problems: Problems) ->
         problems.error(section.where, f"unknown section {section.path!r}", f"did you mean {near[0]!r}?")
     else:
         # Only warn: corosync stores unknown sections in cmap for other programs.
-        problems.warning(section.where, f"unknown section {section.path!r}", "it has no effect")
+        note = "aisexec only stores it in cmap, for other programs"
+        problems.warning(section.where, f"unknown section {section.path!r}", note)
     return None
 
 

@@ -17,8 +17,8 @@ from aisexec.config.live_logging import live_logging
 from aisexec.config.live_totem import live_totem, written_keys
 from aisexec.config.load import Loaded, as_bytes, file_paths, load
 from aisexec.config.machine import this_machine
-from aisexec.config.missing import strictly_effective
 from aisexec.config.model import Effective, Network
+from aisexec.config.objections import searching_files, strictly_effective
 from aisexec.config.types.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.host import config_files
@@ -132,8 +132,10 @@ class Reloader:
     def _load(
         self, replaced: Mapping[str, str | None], strict: Sequence[str] = ()
     ) -> tuple[Loaded, Effective | None]:
-        loaded = load(self._active.path, replaced=replaced)
-        return loaded, strictly_effective(loaded, this_machine(interface_addresses()), strict)
+        loaded, machine = load(self._active.path, replaced=replaced), this_machine(interface_addresses())
+        if file_paths(self._active.path)[AMF_CONF] in strict:
+            machine = searching_files(machine)
+        return loaded, strictly_effective(loaded, machine, strict)
 
     def _check(self, loaded: Loaded, config: Effective | None) -> ConfigResult:
         before = self._active
@@ -150,8 +152,8 @@ class Reloader:
         world = ActiveConfig(loaded, config, before.path, keys)
         options = replace(self._options(config), path=before.path, files=loaded.texts)
         found = self._changes(before.loaded, loaded)
-        warnings = [*loaded.warnings, *(change for change in found if change.effect is not Effect.NOW)]
-        at_once = tuple(str(change) for change in found if change.effect is Effect.NOW)
+        warnings = [*loaded.warnings, *(change for change in found if change.effect.is_warning)]
+        at_once = tuple(str(change) for change in found if not change.effect.is_warning)
         new = Reconfiguration(config.totem, options, keys, world, {}, tuple(map(str, warnings)), at_once)
         return ConfigResult((), replace(new, compared=compared_settings(loaded, config, new)))
 
@@ -220,7 +222,7 @@ def report(loaded: Loaded, found: list[Change]) -> list[tuple[int, str]]:
 
     Changes that wait for a restart are repeated at every reload.
     """
-    now = sum(change.effect is Effect.NOW for change in found)
+    now = sum(not change.effect.is_warning for change in found)
     later = sum(change.effect is Effect.RESTART for change in found)
     lines = [
         (
@@ -231,7 +233,7 @@ def report(loaded: Loaded, found: list[Change]) -> list[tuple[int, str]]:
         )
     ]
     for change in found[:CHANGES_LOGGED_MAX]:
-        priority = LOG_NOTICE if change.effect is Effect.NOW else LOG_WARNING
+        priority = LOG_WARNING if change.effect.is_warning else LOG_NOTICE
         lines.append((priority, str(change)))
     if len(found) > CHANGES_LOGGED_MAX:
         lines.append((LOG_NOTICE, f"and {len(found) - CHANGES_LOGGED_MAX} more"))

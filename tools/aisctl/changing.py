@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import difflib
+import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from aisexec.checking import read_configuration
+from aisexec.config.load import Loaded, file_paths
 from aisexec.config.secrets import NOT_SHOWN, may_be_secret
-from aisexec.config.types.options import COROSYNC_CONF
+from aisexec.config.types.options import COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.files_client import Files
@@ -101,15 +104,72 @@ def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:
     is_refused = outcome.result is Result.REFUSED
     lines = ["nothing was changed" if is_refused else "the change is not finished", *outcome.reasons]
     lines += proposal.findings(outcome, "errors")
-    if proposal.sources and any(re.search("there is no (program|unit)", line) for line in lines):
+    if proposal.sources and re.search("there is no (program|unit|network device)", "\n".join(lines)):
         lines.append("If it appears only when the service runs, as on a shared disk, add --allow-missing.")
     status = output.FAILED if is_refused else output.TEMPORARY
     raise CommandError("\n".join(lines), status, proposal.document(outcome))
 
 
+def checked(files: Files, proposal: Proposal) -> Outcome:
+    """Run all checks of `config check`, `diff` and `apply`. Print the warnings, and raise on an error.
+
+    Each running node checks the files against its own machine. A daemon does not run agents for their
+    metadata, so this command does that for the files that an operator has written.
+    """
+    outcome = submit(files, proposal, is_check=True)
+    if not proposal.sources:
+        return outcome
+    path, texts, sources = proposal.state.path, proposal.texts, proposal.sources
+    # Only the difference counts: the daemons have made the quick checks, and in their own environment.
+    quick, slow = (
+        _findings(read_configuration(path, thoroughly=one, replaced=texts)[0], path, sources)
+        for one in (False, True)
+    )
+    wrong, warnings = ([one for one in new if one not in old] for old, new in zip(quick, slow, strict=True))
+    shown = {line.partition(": ")[2] for line in proposal.findings(outcome, "warnings")}
+    warnings = [line for line in warnings if line not in shown]
+    for line in warnings:
+        output.warn(line.replace(": warning: ", ": ", 1))
+    outcome = outcome._replace(warnings=(*outcome.warnings, *warnings))
+    if wrong:
+        document = proposal.document(outcome._replace(result=Result.REFUSED, reasons=tuple(wrong)))
+        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+    return outcome
+
+
+def checked_here(
+    main_file: str, texts: Mapping[str, str | None], sources: Mapping[str, str], allow_missing: bool
+) -> dict[str, Any]:
+    """Like `checked`, on this node only and without the daemon. Return the result for --json."""
+    paths = file_paths(main_file)
+    strict = [] if allow_missing else [paths[name] for name in texts or FILE_NAMES]
+    loaded, _, config = read_configuration(main_file, thoroughly=True, replaced=texts, strict=strict)
+    wrong, warnings = _findings(loaded, main_file, sources)
+    for line in warnings:
+        output.warn(line.replace(": warning: ", ": ", 1))
+    report = {"node": os.uname().nodename, "errors": wrong, "warnings": warnings, "changes": []}
+    document = {
+        "result": "refused" if config is None else "valid",
+        "files": list(loaded.texts),
+        "nodes": [report],
+    }
+    if config is None:
+        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+    return document
+
+
+def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:
+    """Return the errors and the warnings, which name the operator's files instead of the installed ones."""
+    renamed = {file_paths(main_file)[name]: source for name, source in sources.items()}
+    return [
+        [renamed.get(one.where.file, one.where.file) + str(one).removeprefix(one.where.file) for one in found]
+        for found in (loaded.errors, loaded.warnings)
+    ]
+
+
 def confirm_and_apply(files: Files, proposal: Proposal, question: str) -> tuple[dict[str, Any], str]:
     """Check a proposal, show it, ask and apply it. Return the result as JSON and as text."""
-    output.note("\n\n".join(proposal.effects(submit(files, proposal, is_check=True))) + "\n")
+    output.note("\n\n".join(proposal.effects(checked(files, proposal))) + "\n")
     output.confirm(question)
     outcome = submit(files, proposal, is_check=False)
     text = f"Applied {' and '.join(proposal.texts)} on {', '.join(one.node for one in outcome.nodes)}."

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import click
 
-from aisexec.checking import read_configuration
 from aisexec.config.limits import FILE_SIZE_MAX
-from aisexec.config.load import Loaded, as_text, file_paths
+from aisexec.config.load import as_text, file_paths
 from aisexec.config.paths import config_path
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
-from aisexec.services.configuration.distribution.messages import Outcome, Result, State
+from aisexec.services.configuration.distribution.messages import State
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply, submit
+from aisexec_tools.aisctl.changing import Proposal, checked, checked_here, confirm_and_apply
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
 from libais import errors
@@ -26,7 +25,8 @@ FILE: Final = click.Path(dir_okay=False, allow_dash=True)
 allow_missing_option = click.option(
     "--allow-missing",
     is_flag=True,
-    help="Only warn of a program, unit or user that a node lacks, such as a program on a shared disk.",
+    help="Only warn of a program, unit, user or network device that a node lacks, such as a program on a"
+    " shared disk, and of a systemd unit that is enabled.",
 )
 
 
@@ -72,8 +72,7 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
     Without FILE, this checks the installed files of this node. If the other nodes cannot be asked, for
     example because the daemon is not running, it says so and checks on this node only.
 
-    Unlike `config apply`, this also compares the parameters of resource and fence agents with the metadata of
-    the agents on this node.
+    `config diff` and `config apply` run the same checks.
     """
     main_file, obstacle = config_path(), ""
     try:
@@ -82,7 +81,7 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
             main_file, obstacle = state.path, state.obstacle
             if not obstacle and not local:
                 proposal = _propose(state, paths, allow_missing)
-                outcome = _with_slow_checks(proposal, submit(files, proposal, is_check=True))
+                outcome = checked(files, proposal)
                 text = f"Valid on {', '.join(one.node for one in outcome.nodes)}."
                 text += f" Down and not checked: {', '.join(outcome.absent)}." if outcome.absent else ""
                 output.result(proposal.document(outcome), text)
@@ -92,54 +91,7 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
         obstacle = "Only root can ask the other nodes." if is_forbidden else "The daemon does not answer."
     if not local:
         output.warn(f"Checking on this node only. {obstacle}")
-    return _check_here(main_file, *read_files(paths), allow_missing)
-
-
-def _with_slow_checks(proposal: Proposal, outcome: Outcome) -> Outcome:
-    """Add the findings of the checks that run programs, which a daemon leaves out. Raise on an error."""
-    path, texts = proposal.state.path, proposal.texts
-    # Only the difference counts: the daemons have made the quick checks, and in their own environment.
-    quick, slow = (
-        _findings(read_configuration(path, thoroughly=one, replaced=texts)[0], path, proposal.sources)
-        for one in (False, True)
-    )
-    wrong, warnings = ([one for one in new if one not in old] for old, new in zip(quick, slow, strict=True))
-    for line in warnings:
-        output.warn(line.replace(": warning: ", ": ", 1))
-    outcome = outcome._replace(warnings=(*outcome.warnings, *warnings))
-    if wrong:
-        document = proposal.document(outcome._replace(result=Result.REFUSED, reasons=tuple(wrong)))
-        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
-    return outcome
-
-
-def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:
-    """Return the errors and the warnings, which name the operator's files instead of the installed ones."""
-    renamed = {file_paths(main_file)[name]: source for name, source in sources.items()}
-    return [
-        [renamed.get(one.where.file, one.where.file) + str(one).removeprefix(one.where.file) for one in found]
-        for found in (loaded.errors, loaded.warnings)
-    ]
-
-
-def _check_here(
-    main_file: str, texts: Mapping[str, str], sources: Mapping[str, str], allow_missing: bool
-) -> int:
-    paths = file_paths(main_file)
-    strict = [] if allow_missing else [paths[name] for name in texts or FILE_NAMES]
-    loaded, _, config = read_configuration(main_file, thoroughly=True, replaced=texts, strict=strict)
-    wrong, warnings = _findings(loaded, main_file, sources)
-    for line in warnings:
-        output.warn(line.replace(": warning: ", ": ", 1))
-    report = {"node": os.uname().nodename, "errors": wrong, "warnings": warnings, "changes": []}
-    document = {
-        "result": "refused" if config is None else "valid",
-        "files": list(loaded.texts),
-        "nodes": [report],
-    }
-    if config is None:
-        raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
-    output.result(document, "Valid on this node.")
+    output.result(checked_here(main_file, *read_files(paths), allow_missing), "Valid on this node.")
     return output.OK
 
 
@@ -155,10 +107,11 @@ def diff(paths: tuple[str, ...], allow_missing: bool) -> int:
     with Files(retry_for=0.0) as files:
         proposal = _propose(files.state(), paths, allow_missing)
         if proposal.state.obstacle:
-            output.warn(f"Comparing the text only. {proposal.state.obstacle}")
+            output.warn(f"Comparing the text, and checking on this node only. {proposal.state.obstacle}")
+            checked_here(proposal.state.path, proposal.texts, proposal.sources, allow_missing)
             output.result({"files": list(proposal.texts), "diff": proposal.diff()}, proposal.diff())
         else:
-            outcome = submit(files, proposal, is_check=True)
+            outcome = checked(files, proposal)
             output.result(proposal.document(outcome), "\n\n".join(proposal.effects(outcome)))
     return output.OK
 

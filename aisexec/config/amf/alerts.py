@@ -134,7 +134,7 @@ def _command(item: Item, builder: Builder) -> tuple[str, ...]:
         what = "no shell runs the command of this alert, so its operators and variables are plain arguments"
         builder.problems.warning(item.where, what, "write a script, or /bin/sh -c '...'")
     if command and (problem := builder.machine.command_problem(command[0])):
-        builder.problems.warning(item.where, f"alert: {problem}", "install it")
+        builder.problems.objection(item.where, f"alert: {problem}", "install it")
     return command
 
 

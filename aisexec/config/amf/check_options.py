@@ -64,5 +64,5 @@ def user(item: Item | None, builder: Builder) -> str:
     if " " in item.value or not item.value.partition(":")[0]:
         builder.problems.error(item.where, f"{item.key}: {item.value!r}", "write NAME, or NAME:GROUP")
     elif problem := builder.machine.account_problem(item.value):
-        builder.problems.warning(item.where, f"{item.key}: {problem}", "create it")
+        builder.problems.objection(item.where, f"{item.key}: {problem}", "create it")
     return item.value

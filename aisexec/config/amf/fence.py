@@ -90,7 +90,7 @@ class _FenceCheck:
             return
         self._metadata[program] = ""
         if problem := self._machine.command_problem(program):
-            self._problems.warning(where, f"{key}: {problem}", "install it, or lost nodes cannot be fenced")
+            self._problems.objection(where, f"{key}: {problem}", "install it, or lost nodes cannot be fenced")
         elif is_agent:
             try:
                 self._metadata[program] = self._machine.describe_agent(program)

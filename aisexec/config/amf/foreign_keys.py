@@ -39,6 +39,9 @@ FOREIGN_NAMES: Final[Mapping[str, str]] = {
 """The names that other systems use, keyed by the amf.conf key."""
 OWN_KEY: Final = {word: key for key, words in FOREIGN_NAMES.items() for word in words.split()}
 
+NETWORK_DEVICE: Final = ("dev", "device", "iface", "interface", "nic")
+"""The names that other systems use for the device of a virtual IP. `device` may also be a disk."""
+
 NEEDLESS: Final[Mapping[str, str]] = {
     "restart": "a program that exits is always restarted",
     "disabled": "to keep a service stopped, write 'enabled = no'",
@@ -56,8 +59,12 @@ def refuse(item: Item, known: Collection[str], builder: Builder) -> None:
     meant = OWN_KEY.get(key.strip().lower(), key.strip())
     if colon and not item.value and meant in known:
         builder.problems.error(item.where, f"{item.key!r} has no '='", f"write {meant} = {value.strip()}")
+    elif item.key.lower() in NETWORK_DEVICE and not any(letter in item.value for letter in "/= "):
+        what = f"unknown key {item.key!r}: the network device follows the virtual IP"
+        builder.problems.error(item.where, what, f"write address = ADDRESS/PREFIX {item.value or 'DEVICE'}")
     elif item.key.lower() in OWN_KEY:
-        write = f"write {meant} = {item.value}"
+        is_half = meant == "mount" and len(item.value.split()) < 2
+        write = "write mount = DEVICE DIRECTORY" if is_half else f"write {meant} = {item.value}"
         builder.problems.error(item.where, f"{item.key!r} is called {meant!r} here", write)
     elif item.key.lower() in NEEDLESS:
         why = NEEDLESS[item.key.lower()]

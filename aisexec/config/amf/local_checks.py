@@ -1,6 +1,8 @@
-"""Warn about programs, units, users and devices that a service needs but this node lacks."""
+"""Report what a service needs but this node lacks, and what else on this node would start it."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from aisexec.config.amf.building import Builder, suggest
 from aisexec.config.amf.grammar import Item
@@ -11,7 +13,7 @@ from aisexec.config.types.cluster import META, Component, Kind
 
 
 def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:
-    """Check a step against this machine. Problems are only warnings, because other nodes may be complete."""
+    """Check a step against this machine. No problem stops the daemon, which has other services to run."""
     machine = builder.machine
     commands = (
         (step.item, ("dlm_controld",) if component.is_dlm else component.instantiate),
@@ -20,7 +22,7 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     )
     for item, command in commands:
         if item is not None and item.key != "unit" and command:
-            _warn(item, machine.command_problem(command[0]), "install it", builder)
+            _object(item, machine.command_problem(command[0]), "install it", builder)
     if component.is_dlm and any(not name.startswith(META) for name, _ in component.env):
         _warn(step.item, "dlm has no parameters", "put dlm_controld's options in /etc/dlm/dlm.conf", builder)
     if component.is_dlm and machine.started_at_boot("dlm.service"):
@@ -38,25 +40,50 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if component.mount[0] and not follows_agent:  # An agent such as DRBD's creates the device.
         _warn(step.item, machine.device_problem(component.mount[0]), "set it up", builder)
     if step.item.key == "unit":
-        _warn(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
+        _object(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
     if step.item.key == "unit" and (unit := machine.started_at_boot(component.instantiate[-1])):
         what = f"{unit} starts at boot, even if the service runs on another node"
-        _warn(step.item, what, f"systemctl disable {unit}", builder)
+        _object(step.item, what, f"systemctl disable {unit}", builder)
+    if step.item.key == "run":
+        _check_own_unit(step.item, component, builder)
     if step.item.key == "unit" and (line := machine.ordered_after_daemon(component.instantiate[-1])):
         what = f"{line} forms an ordering cycle, because the cluster orders its units before the daemon"
         _warn(step.item, what, "remove it with 'systemctl edit --full'", builder)
     if component.user:
         problem = machine.account_problem(component.user)
-        _warn(step.lines["user"], problem, "create it, with the same id on all nodes", builder)
+        _object(step.lines["user"], problem, "create it, with the same id on all nodes", builder)
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
 
 
+def check_addresses(item: Item, components: Sequence[Component], builder: Builder) -> None:
+    """Object to each virtual IP of an `address` line that no device of this node can take."""
+    for one in components:
+        if one.device and not builder.machine.has_network_device(one.device):
+            what = f"there is no network device {one.device} on this node"
+            _object(item, what, "name one that `ip link` shows on all nodes of the service", builder)
+        elif not one.device and not builder.machine.has_subnet(one.address):
+            what = f"there is no network device in the subnet of {one.address} on this node"
+            write = f"correct the address, or name the device, as in address = {one.address} eth0"
+            _object(item, what, write, builder)
+
+
+def _check_own_unit(item: Item, component: Component, builder: Builder) -> None:
+    if (unit := builder.machine.own_unit(component.instantiate)) is None:
+        return
+    what = f"{unit.name} is enabled, so systemd also starts this program, outside the cluster's control"
+    write = f"run `systemctl disable --now {unit.name}`"
+    if unit.has_same_files:
+        _object(item, what, write, builder)
+    else:
+        _warn(item, what, f"{write}, unless this is a second instance with its own ports and files", builder)
+
+
 def check_command(item: Item, command: tuple[str, ...], builder: Builder) -> None:
     """Warn if the program of a service-level command, such as `cleanup`, is missing on this node."""
     if command:
-        _warn(item, builder.machine.command_problem(command[0]), "install it", builder)
+        _object(item, builder.machine.command_problem(command[0]), "install it", builder)
 
 
 def _check_parameters(item: Item, component: Component, builder: Builder) -> None:
@@ -90,3 +117,8 @@ def _check(component: Component) -> tuple[str, ...]:
 def _warn(item: Item, problem: str, write: str, builder: Builder) -> None:
     if problem:
         builder.problems.warning(item.where, f"{item.key}: {problem}", write)
+
+
+def _object(item: Item, problem: str, write: str, builder: Builder) -> None:
+    if problem:
+        builder.problems.objection(item.where, f"{item.key}: {problem}", write)

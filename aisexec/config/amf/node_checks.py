@@ -123,7 +123,7 @@ def _script(script: str, *arguments: str) -> NodeCheck:
 def _run(item: Item, builder: Builder) -> NodeCheck:
     command = argv(item, builder.problems)
     if command and (problem := builder.machine.command_problem(command[0])):
-        builder.problems.warning(item.where, f"run: {problem}", "install it")
+        builder.problems.objection(item.where, f"run: {problem}", "install it")
     return NodeCheck("", command)
 
 
@@ -133,7 +133,7 @@ def _ping(item: Item, builder: Builder) -> NodeCheck:
         write = f"list 1 to {PING_HOSTS_MAX} addresses, as in ping = 192.0.2.254"
         builder.problems.error(item.where, f"ping: invalid value {item.value!r}", write)
     elif problem := builder.machine.command_problem("ping"):
-        builder.problems.warning(item.where, f"ping: {problem}", "install it")
+        builder.problems.objection(item.where, f"ping: {problem}", "install it")
     # A single lost packet must not move a service.
     return _script(PING, *hosts)._replace(fall=3, timeout=4.0 + len(hosts))
 

@@ -14,7 +14,7 @@ from aisexec.config.amf.components import cleanup, components_of, name_of
 from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
-from aisexec.config.amf.local_checks import check_command, check_on_this_node
+from aisexec.config.amf.local_checks import check_addresses, check_command, check_on_this_node
 from aisexec.config.amf.node_checks import node_checks_of
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, with_placement
 from aisexec.config.amf.standby import arranged, replicas
@@ -162,6 +162,9 @@ def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[C
     for place, step in enumerate(steps) if is_here else ():
         follows_agent = any(made[0].kind is Kind.AGENT for made in found[:place])
         check_on_this_node(step, found[place][0], builder, follows_agent=follows_agent)
+        # A program that starts earlier, such as a VPN, may create the network device.
+        if step.item.key == "address" and not any(one.item.key in PROGRAMS for one in steps[:place]):
+            check_addresses(step.item, found[place], builder)
     if sum(step.item.key in PROGRAMS for step in steps) > 1:  # a lone program keeps its default name
         names = map(name_of, steps)
         found = [[replace(one, name=name) for one in made] for name, made in zip(names, found, strict=True)]

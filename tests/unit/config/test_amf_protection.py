@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.unit_order import ordered_after_daemon
+from aisexec.config.unit_files import ordered_after_daemon
 from tests.unit.config.support import addresses_list, configure, machine, messages
 
 WATCHDOG = "resources {\nwatchdog_device: /dev/watchdog\n}\n"

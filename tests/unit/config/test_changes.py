@@ -99,9 +99,24 @@ def test_repeated_sections_are_identified_by_their_key() -> None:
     ]
 
 
-def test_key_of_another_program_has_no_effect() -> None:
-    found = changes(parsed(FILE), parsed(FILE + "other {\n    key: 1\n}\n"))
-    assert [change.effect for change in found] == [Effect.NEVER]
+@pytest.mark.parametrize(
+    ("name", "effect"),
+    [
+        ("quorum.device.net.host", Effect.OTHERS),
+        ("quorum.device.net.algorithm", Effect.OTHERS),
+        ("quorum.device.heuristics.exec_ping", Effect.OTHERS),
+        ("resources.process.web.recovery", Effect.OTHERS),
+        ("other.key", Effect.OTHERS),
+        ("quorum.device.timeout", Effect.NOW),
+        ("quorum.two_nodes", Effect.NEVER),
+        ("service.name", Effect.NEVER),
+    ],
+)
+def test_only_a_key_that_no_program_reads_has_no_effect(name: str, effect: Effect) -> None:
+    *sections, key = name.split(".")
+    more = "".join(f"{one} {{\n" for one in sections) + f"{key}: 1\n" + "}\n" * len(sections)
+    (change,) = changes(parsed(FILE), parsed(FILE + more))
+    assert (change.effect, change.effect.is_warning) == (effect, effect is Effect.NEVER)
 
 
 def test_dependent_timeouts_are_derived_from_cmap_values() -> None:

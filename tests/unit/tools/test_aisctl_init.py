@@ -98,7 +98,7 @@ def test_check_on_a_running_cluster_compares_parameters_with_the_metadata(folder
     state = SimpleNamespace(path=str(folder / "corosync.conf"), obstacle="", base=0, files={"amf.conf": ""})
     valid = Outcome(Result.VALID, nodes=(NodeReport("alpha", (), (), ()),))
     daemon = SimpleNamespace(state=lambda: state, change=lambda request: valid)
-    monkeypatch.setattr(config, "Files", lambda retry_for: nullcontext(daemon))
+    monkeypatch.setattr(config, "Files", lambda retry_for=0.0: nullcontext(daemon))
     monkeypatch.setattr(components, "OCF_ROOT", str(folder))
     agent, draft = folder / "resource.d" / "own" / "Paint", folder / "draft"
     agent.parent.mkdir(parents=True)
@@ -114,3 +114,6 @@ def test_check_on_a_running_cluster_compares_parameters_with_the_metadata(folder
     assert check("colour") == (0, [])
     assert check("color") == check("color", "--local")
     assert "colour" in check("color")[1][0]
+    for command in ("diff", "apply"):  # apply stops at its question
+        main(["config", command, str(draft)])
+        assert f"{draft}:2: agent: Paint has no parameter 'color'" in capsys.readouterr().err

@@ -1,0 +1,34 @@
+"""Refuse a change for facts about the machine, such as a missing program or an enabled systemd unit.
+
+At a start or a reload they are warnings, because the daemon must run for the sake of the other services. In a
+change that can still be refused, they are errors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from dataclasses import replace
+
+from aisexec.config.drbd import pacemaker_handler
+from aisexec.config.effective import effective
+from aisexec.config.load import Loaded
+from aisexec.config.machine import Machine
+from aisexec.config.model import Effective
+from aisexec.config.unit_files import ordered_after_daemon, own_unit
+
+
+def searching_files(machine: Machine) -> Machine:
+    """Add the checks that search the files of systemd and DRBD. A start and a reload leave them out."""
+    return replace(
+        machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon, own_unit=own_unit
+    )
+
+
+def strictly_effective(loaded: Loaded, machine: Machine, files: Container[str]) -> Effective | None:
+    """Like `effective`, but an objection to one of the files with these paths is an error."""
+    config = effective(loaded, machine)
+    loaded.problems.found = [
+        replace(one, warning=False) if one.is_objection and one.where.file in files else one
+        for one in loaded.problems.found
+    ]
+    return None if loaded.errors else config

@@ -1,0 +1,102 @@
+"""Search systemd's unit files for what conflicts with the cluster's control of a service."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from os.path import basename, isfile, realpath
+from typing import Final
+
+from aisexec.config.limits import FILE_SIZE_MAX
+from aisexec.config.machine import UNIT_FILES, UNIT_KINDS, OwnUnit, started_at_boot
+
+DAEMON_UNITS: Final = ("corosync.service", "aisexec.service")
+
+UNITS_MAX: Final = 1000
+"""The most units that are searched. Any further units are left unchecked."""
+
+_AFTER: Final = re.compile(r"^\s*After\s*=(.*)", re.MULTILINE)
+_EXEC_START: Final = re.compile(r"^\s*ExecStart\s*=\s*[-+!:]*(.*)", re.MULTILINE)
+_ONESHOT: Final = re.compile(r"^\s*Type\s*=\s*oneshot", re.MULTILINE)
+_PATH: Final = re.compile(r"(?:^|=)(/\S+)")
+_COMMENT: Final = re.compile(r"^\s*[#;].*\n?", re.MULTILINE)
+
+
+def ordered_after_daemon(unit: str, directories: Sequence[str] = UNIT_FILES) -> str:
+    """Return the `After=` that orders a unit after the daemon, and its file, or "".
+
+    The line may belong to another unit that this one is ordered after.
+    """
+    units = [unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"]
+    for name in units:  # the list grows by the units that come earlier
+        for path in _files(name, directories):
+            for earlier in _after(path):
+                if earlier in DAEMON_UNITS:
+                    return f"After={earlier} in {path}"
+                if earlier not in units and len(units) < UNITS_MAX:
+                    units.append(earlier)
+    return ""
+
+
+def own_unit(command: Sequence[str], directories: Sequence[str] = UNIT_FILES) -> OwnUnit | None:
+    """Return the service unit that starts the program of a command at boot, or None.
+
+    That unit has the program's name, with or without the "d" of a daemon, or it runs the same command. The
+    program alone proves nothing, because many units run the same interpreter.
+    """
+    from glob import glob  # imported late, because most clusters have no units
+
+    places = [found for pattern in directories for found in sorted(glob(pattern))]
+    name = basename(command[0])
+    named = [f"{name}.service", f"{name.removesuffix('d')}.service"]
+    linked = {basename(link) for place in places for link in glob(f"{place}/*.[wr]*s/*.service")}
+    for unit in sorted(linked, key=lambda unit: (unit not in named, unit))[:UNITS_MAX]:
+        text = "\n".join(map(_text, _files(unit, places)))
+        if text and (unit in named or _runs(text, command)) and (enabled := started_at_boot(unit, places)):
+            paths = (path for word in command[1:] for path in _PATH.findall(word))
+            return OwnUnit(enabled, all(path in text for path in paths))
+    return None
+
+
+def _runs(text: str, command: Sequence[str]) -> bool:
+    """Return True if a unit keeps the same program running, and one list of arguments begins the other."""
+    from shutil import which
+
+    lines = _EXEC_START.findall(text)
+    words = lines[-1].split() if lines and not _ONESHOT.search(text) else []
+    if not words or any(one != other for one, other in zip(words[1:], command[1:], strict=False)):
+        return False
+    return realpath(which(words[0]) or words[0]) == realpath(which(command[0]) or command[0])
+
+
+def _files(unit: str, directories: Sequence[str]) -> list[str]:
+    """Return a unit's file and drop-ins. A file hides those of the same name in later directories."""
+    from glob import escape, glob  # imported late, because most clusters have no units
+
+    instance, _, kind = unit.rpartition(".")
+    names = [unit, f"{instance.partition('@')[0]}@.{kind}"] if "@" in instance else [unit]
+
+    def found(suffix: str) -> Iterator[str]:
+        for name in names:
+            for place in directories:
+                yield from sorted(glob(f"{place}/{escape(name)}{suffix}"))
+
+    drop_ins = {basename(path): path for path in reversed([*found(".d/*.conf")])}
+    return [*found("")][:1] + sorted(drop_ins.values())
+
+
+def _after(path: str) -> list[str]:
+    """Return the units in a file's `After=` lines. An empty line removes none (systemd.unit(5))."""
+    return " ".join(_AFTER.findall(_text(path))).split()
+
+
+def _text(path: str) -> str:
+    """Return a unit file without comments and with continued lines joined, or "" for a masked unit."""
+    if not isfile(path):
+        return ""
+    try:
+        with open(path, encoding="utf-8-sig", errors="replace") as file:
+            text = file.read(FILE_SIZE_MAX).replace("\0", "")
+    except OSError:
+        return ""
+    return _COMMENT.sub("", text).replace("\\\n", " ")

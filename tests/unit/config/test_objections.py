@@ -1,0 +1,123 @@
+"""Facts about a machine that refuse a change, but never a start."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from aisexec.config.machine import Machine, OwnUnit, has_subnet
+from aisexec.config.objections import strictly_effective
+from aisexec.config.unit_files import own_unit
+from tests.unit.config.support import configure, machine
+
+NGINX = 'run = /usr/sbin/nginx -g "daemon off;"'
+UNITS = {
+    "nginx": "Type=forking\nExecStart=/usr/sbin/nginx -g 'daemon on; master_process on;'",
+    "ssh": "ExecStart=/usr/sbin/sshd -D $SSHD_OPTS",
+    "haproxy": 'Environment="CONFIG=/etc/haproxy/haproxy.cfg"\nExecStart=/usr/sbin/haproxy -f $CONFIG',
+    "shop": "ExecStart=-/usr/bin/python3 \\\n /srv/shop.py",
+    "all": "Type=oneshot\nExecStart=/bin/true",
+}
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Machine:
+    """Return node 1, which has eth0 in 192.0.2.0/24, and on which the UNITS are enabled."""
+    wants = tmp_path / "system/multi-user.target.wants"
+    wants.mkdir(parents=True)
+    for name, text in UNITS.items():
+        (wants.parent / f"{name}.service").write_text(f"[Service]\n{text}\n")
+        (wants / f"{name}.service").symlink_to(f"../{name}.service")
+    return replace(
+        machine(),
+        own_unit=partial(own_unit, directories=[str(wants.parent)]),
+        started_at_boot=lambda unit: unit if (wants / unit).exists() else "",
+        has_subnet=lambda address: address.startswith("192.0.2."),
+        has_network_device=lambda name: name == "eth0",
+    )
+
+
+def errors(tmp_path: Path, node: Machine, lines: str, *, is_change: bool = True) -> list[str]:
+    file = tmp_path / "amf.conf"
+    file.write_text(f"service web {{\n{lines}\n}}\n")
+    loaded = configure(tmp_path)
+    strictly_effective(loaded, node, [str(file)] if is_change else [])
+    return [str(one).removeprefix(f"{file}:") for one in loaded.errors]
+
+
+@pytest.mark.parametrize(
+    ("lines", "advice"),
+    [
+        ("address = 198.51.100.10/24", "as in address = 198.51.100.10/24 eth0"),
+        ("address = 192.0.2.10/24 198.51.100.10/24", "as in address = 198.51.100.10/24 eth0"),
+        ("address = 192.0.2.10/24 eth9", "there is no network device eth9"),
+        (NGINX, "run `systemctl disable --now nginx.service`"),
+        ("unit = nginx.service", "systemctl disable nginx.service"),
+    ],
+)
+def test_a_change_is_refused_only_by_the_nodes_of_the_service(
+    tmp_path: Path, node: Machine, lines: str, advice: str
+) -> None:
+    (error,) = errors(tmp_path, node, lines)
+    assert error.startswith("2: ")
+    assert advice in error
+    assert errors(tmp_path, node, lines, is_change=False) == []
+    assert errors(tmp_path, node, f"{lines}\nnodes = 192.0.2.2") == []
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "address = 192.0.2.10/24",
+        "address = 198.51.100.10/24 eth0",
+        "run = openvpn\naddress = 10.8.0.9/24 tun0\nrun = app",
+        "run = /usr/sbin/nginx -c /srv/second.conf",
+    ],
+)
+def test_what_can_work_is_accepted(tmp_path: Path, node: Machine, lines: str) -> None:
+    assert errors(tmp_path, node, lines) == []
+
+
+@pytest.mark.parametrize(
+    ("command", "unit"),
+    [
+        ("sshd -D", OwnUnit("ssh.service", True)),
+        ("/usr/sbin/haproxy -db -f /etc/haproxy/haproxy.cfg", OwnUnit("haproxy.service", True)),
+        ("/usr/sbin/haproxy -db -f /srv/second.cfg", OwnUnit("haproxy.service", False)),
+        ("/usr/bin/python3 /srv/shop.py --verbose", OwnUnit("shop.service", True)),
+        ("/usr/bin/python3 /srv/other.py", None),
+        ("/bin/true", None),
+    ],
+)
+def test_the_unit_of_a_program_is_found(node: Machine, command: str, unit: OwnUnit | None) -> None:
+    assert node.own_unit(shlex.split(command)) == unit
+
+
+def test_a_disabled_or_masked_unit_is_no_obstacle(tmp_path: Path, node: Machine) -> None:
+    (tmp_path / "system/multi-user.target.wants/nginx.service").unlink()
+    (tmp_path / "system/ssh.service").unlink()
+    (tmp_path / "system/ssh.service").symlink_to("/dev/null")
+    assert errors(tmp_path, node, f"{NGINX}\nrun = sshd -D") == []
+
+
+def test_subnets_are_those_of_the_kernel() -> None:
+    assert has_subnet("127.0.0.9/8")
+    assert not has_subnet("198.51.100.10/24")
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("device = eth0", "write address = ADDRESS/PREFIX eth0"),
+        ("nic = bond0.7", "write address = ADDRESS/PREFIX bond0.7"),
+        ("device = /dev/sdb1", "write mount = DEVICE DIRECTORY"),
+        ("device = /dev/sdb1 /srv", "write mount = /dev/sdb1 /srv"),
+    ],
+)
+def test_a_device_line_is_told_its_syntax(tmp_path: Path, node: Machine, line: str, advice: str) -> None:
+    (error,) = errors(tmp_path, node, f"address = 192.0.2.10/24\n{line}")
+    assert error.endswith(advice)
