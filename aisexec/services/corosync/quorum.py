@@ -41,6 +41,15 @@ class Forecast(NamedTuple):
     by_tie_breaker: bool = False
 
 
+class MemberVotes(NamedTuple):
+    """How the members differ. Each counts the vote of its own quorum device, so only some may have quorum."""
+
+    without_device: frozenset[int] = frozenset()
+    """The members for which a configured quorum device does not vote."""
+    without_quorum: frozenset[int] = frozenset()
+    """Those of them that lack quorum for that reason, although this node has it."""
+
+
 class Quorum(Service):
     """Reports membership and quorum to clients. Without a quorum provider, a node is always quorate."""
 
@@ -58,6 +67,8 @@ class Quorum(Service):
         """The members that the quorum provider last reported."""
         self.forecast: Callable[[Set[int]], Forecast] = lambda survivors: Forecast(quorate=True)
         """Predicts the quorum of these members. The quorum provider sets it."""
+        self.member_votes: Callable[[], MemberVotes] = MemberVotes
+        """Returns how the members' counts differ. The quorum provider sets it."""
         self._ring_id = RingId(0, 0)
         self._old_members: tuple[int, ...] = ()
         self._sync_members: tuple[int, ...] = ()

@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.icmap import u8, u32
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base.service import Context
-from aisexec.services.corosync.quorum import Forecast
+from aisexec.services.corosync.quorum import Forecast, MemberVotes
 from aisexec.services.corosync.votequorum.state import QDEVICE, VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.corosync.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
@@ -136,6 +136,16 @@ class Counting:
         trial.quorum, total = counting.needed(allow_decrease=False)
         quorate = _has_quorum(trial, total)
         return Forecast(quorate, by_tie_breaker=total < trial.quorum and breaks_tie(trial, total))
+
+    def member_votes(self) -> MemberVotes:
+        """Return the members that lack the quorum device's vote, and count the votes as they do."""
+        ballot = self._ballot
+        if self._context.options.quorum.device is None:
+            return MemberVotes()
+        members = ballot.voters.members
+        unvoted = frozenset(node.nodeid for node in members if not node.flags & Flag.QDEVICE_CAST_VOTE)
+        needs_vote = ballot.quorate and not _has_quorum(ballot, sum(node.votes for node in members))
+        return MemberVotes(unvoted, unvoted if needs_vote else frozenset())
 
     def expect(self, votes: int) -> None:
         """Set the expected votes of all members. A value of 0 changes nothing."""

@@ -63,7 +63,7 @@ class VoteQuorum(Service):
             on_verdict=self._announce,
             on_expected_votes=trackers.notify_expected_votes,
         )
-        quorum.forecast = counting.forecast
+        quorum.forecast, quorum.member_votes = counting.forecast, counting.member_votes
         self._device = device = Device(context, ballot, self)
         self._extra_info = ExtraInfo(context, ballot, trackers, self, lambda: device.can_operate)
         self._configuration = LiveConfiguration(context, ballot, counting, device)
@@ -303,6 +303,9 @@ class VoteQuorum(Service):
             node = ballot.voters.add(info.nodeid)
         before = (node.votes, node.expected_votes, node.flags, node.state)
         allow_decrease = self._apply_nodeinfo(node, info)
+        if node is ballot.us and (node.flags ^ info.flags) & DEVICE_FLAGS:
+            # The messages of a synchronisation overtake older ones, so this may be the last that others get.
+            self.send_nodeinfo(node.nodeid)
         self._last_man.check(node)
         changed = before != (node.votes, node.expected_votes, node.flags, node.state)
         if changed or is_new or node is ballot.us or node.flags & Flag.FIRST:
