@@ -114,7 +114,7 @@ class ServiceHealth(_Record):
     since: float | None = None
     """The Unix time when it became active, failed or was lost from sight, or None if that is unknown."""
     active: tuple[str, ...] = ()
-    """The members on which it has been started. Absent nodes are never listed."""
+    """The members on which it runs, as their guards report. Absent nodes are never listed."""
     standby: tuple[str, ...] = ()
     """The members that are ready to take over."""
     in_transition: bool = False

@@ -7,14 +7,17 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.config.types.cluster import Kind
-from aisexec.config.types.quorum import QuorumOptions
+from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
+from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX, QUIET_TIME
 from aisexec_ipc.health import ClusterHealth, Health, NodeState, Release
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.amf import command
 from aisexec_tools.common.health import takeover_delay
+from aisexec_tools.sim.cluster import programs
+from aisexec_tools.sim.cluster.arbiter import Arbiter
+from aisexec_tools.sim.programs.device import QuorumDevice
 from tests.harness.failover import NAMES, Failover
 
 pytestmark = pytest.mark.tier("ci")
@@ -23,6 +26,7 @@ WEB = "service web {\n run = /bin/web\n address = 192.0.2.10/24 eth1\n}\n"
 DB = "service db {\n run = /bin/db\n check = /bin/ready\n every = 1s\n OPTION\n}\n"
 PAIRED = WEB.replace("}", " nodes = alpha beta\n}")
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
+DEVICE = QuorumOptions(device=DeviceOptions(votes=1, timeout=round(Arbiter.TRUST * 1000), sync_timeout=3000))
 FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
 
 
@@ -282,6 +286,134 @@ def test_failure_notes_disappear_after_recovery(status):
     assert [row.note for row in cluster.rows() if row.note] == []
     assert "alpha (first choice): active" in cluster.why("web")
     assert status(cluster)[0] == 0
+
+
+def roles(status, cluster, at):
+    """Return the role of each node in the first service, as `aisexec-amf status` shows it."""
+    places = json.loads(status(cluster, at, as_json=True)[1])["services"][0]["nodes"]
+    return {one["node"]: one["role"] for one in places}
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_restart_loop_is_never_healthy_and_ends_after_a_quiet_time(nodes):
+    """nginx runs for 2.5 s before it gives up on a port that is in use. That is so on every node."""
+    cluster, seen = started(WEB, nodes, quorum=TWO if nodes == 2 else QuorumOptions()), set()
+    for crashes in range(1, 15):
+        for name in cluster.running("web"):
+            seen.add(name)
+            cluster.node(name).guard.kill("web")
+        for _ in range(5):
+            cluster.pass_time(0.5)
+            assert crashes == 1 or service(cluster, "beta").state in (Health.DEGRADED, Health.FAILED)
+    assert len(seen) > 1
+    cluster.pass_time(QUIET_TIME - 5)
+    web = service(cluster, "beta")
+    assert (web.state, "it has failed repeatedly (last: program" in web.reason) == (Health.DEGRADED, True)
+    cluster.pass_time(5)
+    assert service(cluster, "beta").state is Health.HEALTHY
+
+
+def test_service_that_has_stopped_for_a_shutdown_is_not_shown_as_running():
+    cluster = started(WEB + "service slow {\n run = /bin/slow\n}\n", 2, quorum=TWO)
+    cluster.node("alpha").guard.inject("stuck", "slow", 4)
+    cluster.node("alpha").leave(4)
+    cluster.pass_time(1)
+    assert "alpha" not in cluster.running("web")
+    for name in ("alpha", "beta"):
+        web = service(cluster, name)
+        assert "alpha" not in web.active
+        assert web.state is not Health.HEALTHY
+
+
+def test_service_that_waits_for_its_dependency_is_not_shown_as_running(status):
+    app = "service app {\n run = /bin/app\n with = db\n after = db\n}\n"
+    cluster = started(app + "service db {\n run = /bin/db\n}\n")
+    cluster.node("alpha").guard.inject("stuck", "db", 4)
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    cluster.pass_time(1)
+    assert cluster.running("app") == []
+    app = service(cluster, "beta")
+    assert (app.state, app.active, app.reason) == (Health.FAILED, (), "On alpha, program is not running.")
+    assert "alpha (first choice): should be active (program is not running)" in cluster.why("app")
+
+
+def test_service_is_unknown_until_a_new_guard_has_reported(status, monkeypatch):
+    cluster = started(WEB, 2, quorum=TWO)
+    monkeypatch.setattr(programs, "ENDING", 2.0)
+    cluster.node("alpha").guard.kill_guard()
+    cluster.pass_time(1)
+    for name in ("alpha", "beta"):
+        web = service(cluster, name)
+        assert (web.state, web.active) == (Health.UNKNOWN, ())
+        assert web.reason == "It may be running on alpha, where the guard has not reported what runs."
+        assert roles(status, cluster, name)["alpha"] == "unknown"
+    cluster.pass_time(3)
+    assert service(cluster).state is Health.HEALTHY
+
+
+def test_node_without_quorum_says_of_its_own_service_only_what_the_guard_reports(status, monkeypatch):
+    cluster = started(WEB, 2, quorum=TWO)
+    cluster.node("beta").power_off()
+    cluster.settle([1])
+    monkeypatch.setattr(programs, "ENDING", 3.0)
+    cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(2.5)
+    assert "The service may be running here" in service(cluster).reason
+    cluster.pass_time(2)
+    web = service(cluster)
+    assert (web.active, "The service still runs here" in web.reason) == (("alpha",), True)
+    cluster.node("alpha").guard.inject("fail", "web", 10)
+    cluster.node("alpha").guard.kill("web")
+    cluster.pass_time(2)
+    web = service(cluster)
+    assert (web.state, web.active, "still runs" in web.reason) == (Health.UNKNOWN, (), False)
+
+
+def test_missing_quorum_device_is_named():
+    cluster = started(WEB, 2, quorum=DEVICE)
+    assert (service(cluster).state, cluster.health().warnings) == (Health.HEALTHY, ())
+    for nodeid in (1, 2):
+        cluster.arbiter.cut_off(nodeid, cluster.now + 4)
+    cluster.pass_time(2)
+    web = service(cluster)
+    assert (web.state, web.reason.endswith("device does not vote for beta.")) == (Health.DEGRADED, True)
+    assert web.next_step.startswith("Check that corosync-qdevice runs on beta")
+    assert cluster.health().warnings[0] == "The quorum device does not vote for alpha, beta."
+    cluster.pass_time(4)
+    assert (service(cluster).state, cluster.health().warnings) == (Health.HEALTHY, ())
+
+
+def test_vote_of_the_device_is_shown_again_after_a_pause(monkeypatch):
+    """The poll times out in the old ring. That message is overtaken by the one about the next poll."""
+    cluster, beat = started(WEB, 2, quorum=DEVICE), QuorumDevice.beat
+    old_ring = cluster.engine().status.ring_seq
+    monkeypatch.setattr(QuorumDevice, "beat", lambda one: one._ring[1] == old_ring or beat(one))
+    cluster.node("beta").pause()
+    cluster.pass_time(4)
+    cluster.node("beta").resume()
+    cluster.settle([1, 2])
+    cluster.pass_time(4)
+    web = service(cluster)
+    for name in ("alpha", "beta"):
+        assert (service(cluster, name).state, cluster.health(name).warnings) == (Health.HEALTHY, ())
+    assert [row.note for row in cluster.what_if(*web.active)] == list(web.standby)
+
+
+def test_member_without_quorum_is_named_as_the_cause():
+    db = "service db {\n run = /bin/db\n nodes = beta\n}\n"
+    cluster = started(PAIRED + db, 4, quorum=DEVICE)
+    for name in ("gamma", "delta"):
+        cluster.node(name).leave()
+    cluster.settle([1, 2])
+    cluster.pass_time(3)
+    cluster.arbiter.cut_off(2, cluster.now + 100)
+    cluster.pass_time(8)
+    assert (cluster.health("alpha").quorate, cluster.health("beta").quorate) == (True, False)
+    cause = "the node has no quorum, because the quorum device does not vote for it"
+    assert f"Health: failed. It cannot run on beta: {cause}." in cluster.why("db")
+    assert service(cluster).reason == f"It has no failover target (beta: {cause})."
+    cluster.arbiter.heal()
+    assert cluster.runs("db", "beta")
 
 
 def test_services_that_are_stopped_on_purpose_need_no_attention():

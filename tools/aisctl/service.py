@@ -95,11 +95,13 @@ def _units(rows: Sequence[Row], instances: Sequence[Row]) -> Iterator[dict[str, 
         is_known = node is None or node.note != ABSENT_NOTE
         steps = (row for row in rows if row.entity is Entity.COMPONENT and row.of == unit.name and is_known)
         stopped = "stopped here by an operator" if unit.admin > Admin.UNLOCKED else ""
+        word = "unknown" if not is_known else role_of(role) if role else "-"
+        is_doubted = word == "unknown" or (word == "failed" and unit.presence == Presence.INSTANTIATED)
         yield {
             "node": unit.label if node is None else node.label,
             "dn": unit.name,
-            "role": "unknown" if not is_known else role_of(role) if role else "-",
-            "state": STATES[Presence(unit.presence)] if is_known else "unknown",
+            "role": word,
+            "state": word if is_doubted else STATES[Presence(unit.presence)],
             "steps": [
                 {"name": one.label, "dn": one.name, "state": STATES[Presence(one.presence)]} for one in steps
             ],

@@ -151,6 +151,8 @@ def role_of(row: Row, lost: Collection[int] = ()) -> str:
         return "failed"
     if row.nodeid in lost:
         return "lost"
+    if row.operational == Operational.DISABLED:
+        return "failed" if row.presence else "unknown"
     if row.role == HaState.NONE:
         return "ending"
     name = HaState(row.role).name.lower()

@@ -66,7 +66,13 @@ class Resumed(NamedTuple):
     held: tuple[Held, ...]
 
 
-ProgramEvent = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed
+class GuardLost(NamedTuple):
+    """The guard has died or hangs. Nothing is known of the components until its successor sends `Clean`."""
+
+
+ProgramEvent = (
+    Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed | GuardLost
+)
 
 
 def describe_exit(event: Ended | Ran) -> str:

@@ -17,6 +17,7 @@ from aisexec.services.base.programs import (
     Clean,
     Command,
     Ended,
+    GuardLost,
     Held,
     Mount,
     Mounted,
@@ -270,6 +271,7 @@ class SimulatedPrograms:
         self._kept.clear()
         self._by_force = True
         if self._owner is not None:
+            self._emit(GuardLost())
             self._begin("its guard was killed")
         else:
             self._end_all()

@@ -177,7 +177,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         _pack_text(m.fitness.reason),
     ),
     TroubleReport: lambda m: _Fields(
-        Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, payload=_pack_text(m.reason)
+        Function.CONTINUE, m.has_failed, _TROUBLE, m.unit, m.is_unknown, _pack_text(m.reason)
     ),
     NodeIdle: lambda m: _Fields(Function.CLEAN, m.ring, payload=_pack_text(m.reason)),
     NodeLeaving: lambda m: _Fields(Function.CLEAN, m.ring, _LEAVING, payload=_pack_text(m.reason)),
@@ -250,7 +250,7 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
     if op.detail == _FITNESS:
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
     if op.detail == _TROUBLE:
-        return TroubleReport(op.unit, _unpack_text(payload), bool(op.number))
+        return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
     if op.detail == _MISMATCH_IDLE:

@@ -154,7 +154,7 @@ class Amf(Service):
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
-        self.health = Observer(context, status, takeover, quorum, durable, self._runs_here)
+        self.health = Observer(context, status, takeover, quorum, durable, local)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
@@ -171,11 +171,6 @@ class Amf(Service):
     def table(self) -> Table:
         """The replicated table."""
         return self.status.table
-
-    def _runs_here(self, group: int) -> bool:
-        config = self.table.ties.units.get((group, self.context.nodeid))
-        claim = None if config is None else self.local.runners[config.number].unit.claim
-        return claim is not None and not claim.standby
 
     def counters(self) -> Mapping[str, int]:
         table = self.table

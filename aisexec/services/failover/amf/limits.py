@@ -13,6 +13,9 @@ HEALTH_UNITS_MAX: Final = 128
 TROUBLE_DELAY: Final = 0.5
 """Seconds for which a unit's trouble must last before it is reported. Most recoveries are quicker."""
 
+QUIET_TIME: Final = 60.0
+"""Two failures of a unit within these seconds are a restart loop, which ends after as long without one."""
+
 HISTORY_MAX: Final = 200
 """The number of events that the table's history keeps."""
 

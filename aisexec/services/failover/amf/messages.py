@@ -230,7 +230,9 @@ class TroubleReport(NamedTuple):
     unit: int
     reason: str = ""
     has_failed: bool = False
-    """True if a component has failed, and False if its check has failed less often than `fall` allows."""
+    """True if a component has failed or does not run, and False if the unit still does its work."""
+    is_unknown: bool = False
+    """True if the sender's guard has not reported what runs. Release 1.4.0 ignores this."""
 
 
 # Replicas.

@@ -25,6 +25,8 @@ def status_rows(
 
     Component rows are included for unfinished assignments, or for all of them if `components` is set.
     `lost_since` has the time at which each absent node was lost, or 0.
+    A finished assignment is DISABLED if its node reports that it does not run, or, without a presence state,
+    that it does not know.
     """
     cluster = table.cluster
     yield Row(
@@ -53,13 +55,17 @@ def status_rows(
             admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
         )  # fmt: skip
         for number, assignment in table.assignments[instance.number].items():
-            unit = cluster.units[number]
+            unit, trouble = cluster.units[number], table.troubles.get(number)
+            has_failed, is_unknown = (trouble.has_failed, trouble.is_unknown) if trouble else (False, False)
+            is_doubted = assignment.done and (has_failed or is_unknown)
             yield Row(
                 Entity.ASSIGNMENT, instance.name, instance.label, unit.name, _note(table, unit, assignment),
                 nodeid=unit.nodeid, role=assignment.role, confirmed=assignment.done,
                 since=lost_since.get(unit.nodeid, assignment.since),
+                operational=Operational.DISABLED if is_doubted else 0,
+                presence=Presence.UNINSTANTIATED if is_doubted and has_failed else 0,
             )  # fmt: skip
-            if components or not assignment.done:
+            if (components and not is_doubted) or not assignment.done:
                 yield from _component_rows(unit, assignment, table.units[number].step)
     for unit in cluster.units:
         one = table.units[unit.number]

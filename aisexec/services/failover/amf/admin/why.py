@@ -113,6 +113,9 @@ def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None
         text = words if roles[0].done else f"becoming {words}"
         if unit.nodeid and unit.nodeid not in table.present:
             return f"unknown, because {obstacles[0]}; it was {text} when last seen"
+        trouble = table.troubles.get(unit.number)
+        if roles[0].done and trouble is not None and (trouble.has_failed or trouble.is_unknown):
+            text = "unknown" if trouble.is_unknown else f"should be {words}"
     else:
         text = "; ".join(obstacles) or "could take over"
     if not any(one.may_be_active for one in roles) and (note := data_note(table, unit)):

@@ -44,6 +44,8 @@ class Host:
     """The groups for which enough disks record this node as the primary, so that it may be promoted."""
     unfencing_problem: str = ""
     """Why this node cannot unfence itself, so that every start fails; or an empty string."""
+    has_guard_report: bool = False
+    """False until the guard has reported what runs, and from its loss until its successor has."""
 
 
 class Fault(NamedTuple):

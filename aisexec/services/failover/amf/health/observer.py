@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Final
 
@@ -15,7 +15,9 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.service import service_health
-from aisexec.services.failover.amf.health.view import Absence, View
+from aisexec.services.failover.amf.health.view import Absence, Here, View
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, interruption_of
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
@@ -25,7 +27,7 @@ WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
 
 
 class Observer:
-    """The health of the cluster as this node sees it. See `View` for `runs_here`."""
+    """The health of the cluster as this node sees it."""
 
     def __init__(
         self,
@@ -34,14 +36,14 @@ class Observer:
         takeover: Takeover,
         quorum: Quorum,
         durable: Durable | None,
-        runs_here: Callable[[int], bool],
+        local: LocalUnits,
     ) -> None:
         self._context = context
         self._status = status
         self._takeover, self._ledger = takeover, takeover.ledger
         self._quorum = quorum
         self._durable = durable
-        self._runs_here = runs_here
+        self._local = local
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -86,8 +88,20 @@ class Observer:
             participates=status.participates,
             may_run_twice=takes_over_by_time or not ledger.has_provider,
             survives=cache(lambda nodeid: self.may_act_without({nodeid})),
-            runs_here=self._runs_here,
+            here=self._here,
+            votes=self._quorum.member_votes(),
         )
+
+    def _here(self, group: int) -> Here:
+        config = self._status.table.ties.units.get((group, self._context.nodeid))
+        if config is not None and not self._local.host.has_guard_report:
+            return Here(False, f"may be running here ({NO_REPORT})")
+        unit = None if config is None else self._local.runners[config.number].unit
+        if unit is None or unit.claim is None or unit.claim.standby:
+            return Here(False, "is not running here")
+        if problem := failure_of(unit) or interruption_of(unit):
+            return Here(False, f"does not work here ({problem})")
+        return Here(True, "still runs here")
 
     def may_act_without(self, lost: Iterable[int]) -> bool:
         """Return True if the other members would have a term, by the rules of votequorum and the ledger."""
@@ -136,6 +150,8 @@ class Observer:
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
         table, ledger = view.table, self._ledger
+        if view.is_synchronised and view.votes.without_device:
+            yield f"The quorum device does not vote for {view.named(view.votes.without_device)}."
         if not (view.quorate and view.is_synchronised and table.cluster.units):
             return
         hosts = (one for one in table.nodes if one in table.present and not table.runs_without_lease(one))

@@ -7,8 +7,8 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
 from aisexec.services.failover.amf.health.nodes import maintenance_step
-from aisexec.services.failover.amf.health.targets import reachable, remedy, takeover_problem
-from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step
+from aisexec.services.failover.amf.health.targets import NO_VOTE, reachable, remedy, takeover_problem
+from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step, device_step
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
@@ -67,7 +67,7 @@ class _Service:
             state, reason, step, risky, since, in_transition = verdict
             return ServiceHealth(name, state, reason, step, risky, since, here, (), in_transition)
         spares = [unit for unit in self.units if unit not in self.active]
-        problems = {unit.number: takeover_problem(self.table, unit) for unit in spares}
+        problems = {unit.number: takeover_problem(view, unit) for unit in spares}
         state, reason, step, risky, since, in_transition = (
             self._runs_twice()
             or self._cannot_stop()
@@ -83,8 +83,12 @@ class _Service:
             since = _seconds(self.assignments[unit.number].since for unit in self.active)
         ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
         standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
-        places = self._nodes(self.active), self._nodes(standby)
+        places = self._nodes(filter(self._is_reported_running, self.active)), self._nodes(standby)
         return ServiceHealth(name, state, reason, step, risky, since, *places, in_transition)
+
+    def _is_reported_running(self, unit: Unit) -> bool:
+        trouble = self.table.troubles.get(unit.number)
+        return trouble is None or not (trouble.has_failed or trouble.is_unknown)
 
     def _nodes(self, units: Iterable[Unit]) -> tuple[str, ...]:
         hosts = (nodeid for unit in units for nodeid in sorted(self.table.hosts(unit)))
@@ -109,9 +113,11 @@ class _Service:
             return Verdict(Health.UNKNOWN, reason, f"{NOT_BY_HAND} Run aisctl status on another node.")
         if not view.quorate:
             others = view.named(view.absences) or "the other nodes"
-            here = "still runs" if view.runs_here(self.group.number) else "is not running"
-            reason = f"This node has no quorum. The service {here} here; its state on {others} is unknown."
+            here = view.here(self.group.number).words
+            reason = f"This node has no quorum. The service {here}; its state on {others} is unknown."
             step = f"{NOT_BY_HAND} Run aisctl status on {others}, or reconnect this node."
+            if view.nodeid in view.votes.without_device:
+                reason += " The quorum device does not vote for this node."
             return Verdict(Health.UNKNOWN, reason, step, since=self._lost_since(view.absences))
         if not table.may_assign:
             reason = "The members are finding out what runs."
@@ -209,6 +215,9 @@ class _Service:
         if paused := [unit.nodeid for unit in self.holders if table.is_in_maintenance(unit.nodeid)]:
             reason = f"Maintenance has interrupted its start or stop on {self._where(self.holders)}."
             return Verdict(Health.FAILED, reason, maintenance_step(self.view, paused[0] or self.view.nodeid))
+        if self.holders and self.holders[0].nodeid in self.view.votes.without_quorum:
+            where = self.holders[0].label
+            return Verdict(Health.FAILED, f"It cannot run on {where}: {NO_VOTE}.", device_step(where))
         if self.holders:
             return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
         if table.phase is not Phase.WORKING:
@@ -267,6 +276,10 @@ class _Service:
     def _outage(self, unit: Unit) -> Verdict | None:
         table = self.table
         state, trouble = table.units[unit.number], table.troubles.get(unit.number)
+        if trouble is not None and trouble.is_unknown:
+            reason = f"It may be running on {unit.label}, where {trouble.reason}."
+            step = f"{NOT_BY_HAND} If this lasts, see the daemon's log on {unit.label}."
+            return Verdict(Health.UNKNOWN, reason, step, False, _seconds([trouble.since]), True)
         if trouble is not None and trouble.has_failed and table.is_in_maintenance(unit.nodeid):
             reason = f"On {unit.label}, {trouble.reason}. Maintenance suspends its restart and its check."
             step = maintenance_step(self.view, unit.nodeid or self.view.nodeid)
@@ -275,7 +288,7 @@ class _Service:
             reason = f"On {unit.label}: {state.note or 'restarting'}."
             return Verdict(Health.FAILED, reason, self.why, False, _seconds([state.since]), True)
         if trouble is not None and trouble.has_failed:
-            reason = f"On {unit.label}, {trouble.reason}. It is being stopped."
+            reason = f"On {unit.label}, {trouble.reason}."
             return Verdict(Health.FAILED, reason, self.why, False, _seconds([trouble.since]), True)
         if (fitness := table.fitness.get(unit.number, FIT)).shortfall is Shortfall.LINK:
             reason = f"Its virtual IP on {unit.label} is unreachable: {fitness.reason}."
@@ -287,6 +300,8 @@ class _Service:
     def _unprotected(self, spares: list[Unit], problems: dict[int, str]) -> Verdict | None:
         view, table = self.view, self.table
         for unit in self.active:
+            if unit.nodeid in view.votes.without_quorum:
+                return Verdict(Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", device_step(unit.label))
             if trouble := table.troubles.get(unit.number):
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
             if reason := table.fitness.get(unit.number, FIT).reason:
@@ -306,6 +321,9 @@ class _Service:
             return Verdict(Health.DEGRADED, reason, step)
         if needed := [unit for unit in self.active if unit.nodeid and not view.survives(unit.nodeid)]:
             reason = f"It cannot fail over: without {needed[0].label}, the other nodes would have no quorum."
+            if unvoted := view.named(view.votes.without_device - {needed[0].nodeid}):
+                reason += f" The quorum device does not vote for {unvoted}."
+                return Verdict(Health.DEGRADED, reason, device_step(unvoted))
             step = "Add a third vote, or see 'Two servers' in the manual."
             step = f"Bring {view.named(view.absences)} back into the cluster." if view.absences else step
             return Verdict(Health.DEGRADED, reason, step)
@@ -321,6 +339,8 @@ class _Service:
         for unit in self.present:
             if fault := table.units[unit.number].fault:
                 return Verdict(Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", self.why)
+            if trouble := table.troubles.get(unit.number):
+                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
         if pending := [one for one in self.present if not self._is_settled(one)]:
             reason = f"Its role on {self._where(pending)} is changing."
             return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.health.nodes import maintenance_step
-from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.health.view import View, device_step
 from aisexec.services.failover.amf.messages import FIT
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
+
+NO_VOTE: Final = "the node has no quorum, because the quorum device does not vote for it"
 
 
 def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]]) -> Iterator[Group]:
@@ -24,10 +27,13 @@ def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]
                 yield waiting[-1]
 
 
-def takeover_problem(table: Table, unit: Unit) -> str:
+def takeover_problem(view: View, unit: Unit) -> str:
     """Return why a unit could not take over, together with the services that it runs `with`, or ""."""
+    table = view.table
     if problem := _own_problem(table, unit):
         return problem
+    if unit.nodeid in view.votes.without_quorum:
+        return NO_VOTE
     for leader in reachable(table, table.cluster.groups[unit.group], lambda one: one.beside):
         own = table.ties.units.get((leader.number, unit.nodeid))
         if own is None or (not table.occupies(leader, unit.nodeid) and _own_problem(table, own)):
@@ -42,8 +48,10 @@ def _own_problem(table: Table, unit: Unit) -> str:
         return "the node is in maintenance"
     if problem := table.fitness.get(unit.number, FIT).reason:
         return problem
-    if unit.number in table.troubles:
-        return table.troubles[unit.number].reason
+    trouble = table.troubles.get(unit.number)
+    # Other trouble of a unit that runs nothing is a past restart loop, which does not keep it from starting.
+    if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
+        return trouble.reason
     if unit.replica is None:
         return ""
     group = table.cluster.groups[unit.group]
@@ -60,6 +68,8 @@ def remedy(view: View, units: Iterable[Unit]) -> str:
         name, service = unit.node, table.cluster.groups[unit.group].label
         if unit.nodeid in view.absences:
             steps.append((2, f"Bring {name} back into the cluster."))
+        elif unit.nodeid in view.votes.without_quorum:
+            steps.append((1, device_step(name)))
         elif (Entity.NODE, unit.nodeid) in table.admin:
             steps.append((0, f"Run: aisctl node unstandby {name}"))
         elif (Entity.UNIT, unit.number) in table.admin:

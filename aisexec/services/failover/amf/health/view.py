@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.health import Health, Release, abbreviate
 
@@ -20,6 +21,14 @@ class Absence(NamedTuple):
     awaited: str = ""
     """What a takeover from the node waits for, to follow "waiting for". Empty once it is released."""
     release: Release = Release.TIME
+
+
+class Here(NamedTuple):
+    """The state of a service on this node."""
+
+    runs: bool
+    words: str
+    """The same, to follow "The service"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +48,13 @@ class View:
     """True if an absent node that is merely cut off runs the services, too."""
     survives: Callable[[int], bool]
     """Returns True if the other members would keep quorum without this one."""
-    runs_here: Callable[[int], bool]
-    """Returns True if this node is doing the active work of this group, whatever the table says."""
+    here: Callable[[int], Here]
+    """Returns what the guard has reported about a group on this node, whatever the table says."""
+    votes: MemberVotes
+
+    def runs_here(self, group: int) -> bool:
+        """Return True if this node is known to be doing the active work of a group."""
+        return self.here(group).runs
 
     def named(self, nodes: Iterable[int]) -> str:
         """Return the names of some nodes, for a sentence."""
@@ -56,6 +70,11 @@ class Verdict(NamedTuple):
     may_lose_data: bool = False
     since: float | None = None
     in_transition: bool = False
+
+
+def device_step(names: str) -> str:
+    """Return the advice for nodes that lack the quorum device's vote."""
+    return f"Check that corosync-qdevice runs on {names} and reaches its server: corosync-qdevice-tool -s"
 
 
 def confirm_off_step(name: str) -> str:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
-from aisexec.services.base.programs import Held, ProgramEvent, Ran
+from aisexec.services.base.programs import GuardLost, Held, ProgramEvent, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher
@@ -250,6 +250,10 @@ class LocalUnits:
 
     def on_guard_event(self, event: ProgramEvent) -> None:
         """Pass the result of a guard request to the code that waits for it."""
+        if isinstance(event, GuardLost):
+            self.host.has_guard_report = False
+            self.reconcile(list(self.runners))
+            return
         self.commands_failed += isinstance(event, Ran) and bool(event.status or event.timed_out)
         self._actions.on_event(event)
 
@@ -258,6 +262,7 @@ class LocalUnits:
 
         Components that amf.conf no longer has on this node (orphans) are stopped.
         """
+        self.host.has_guard_report = True
         names = {without_node(one.component): one.component for one in held}
         for runner in self.runners.values():
             config = runner.unit.config
@@ -288,6 +293,7 @@ class LocalUnits:
 
     def on_guard_stopped_all(self) -> None:
         """Reset all units after the guard has stopped everything."""
+        self.host.has_guard_report = True
         self._orphans.clear()
         self.neighbours.unstoppable.clear()
         self._actions.clear()

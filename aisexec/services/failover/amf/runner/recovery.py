@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from aisexec.config.types.cluster import Allowance, Group, Recovery
 from aisexec.services.failover.amf.drivers.environment import Fault
+from aisexec.services.failover.amf.limits import QUIET_TIME
+from aisexec.services.failover.amf.names import short_name
 
 RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 600.0
 """The shortest and longest back-off in seconds before retrying a unit that has failed too often."""
@@ -42,6 +44,26 @@ class Backoff:
         return delay
 
 
+class RestartLoop:
+    """Notices that a unit fails again and again, although it runs in between."""
+
+    def __init__(self) -> None:
+        self._failed_at = self._ends_at = float("-inf")
+        self.reason = ""
+        """The latest failure."""
+
+    def count(self, reason: str, now: float) -> None:
+        """Count a failure."""
+        if now < self._failed_at + QUIET_TIME:
+            self._ends_at = now + QUIET_TIME
+        self._failed_at, self.reason = now, reason
+
+    def seconds_left(self, now: float) -> float:
+        """Return how long the unit must run without a failure for the loop to be over, or 0 without a loop.
+        """
+        return max(0.0, self._ends_at - now)
+
+
 class Escalation:
     """Counts the failures of one unit against its group's limits."""
 
@@ -52,6 +74,7 @@ class Escalation:
         self._start_delays = Backoff(0.0, 0.1, 1.0, group.component_restarts.period)
         self._retry_delays = Backoff(RETRY_DELAY_MIN, RETRY_DELAY_MIN, RETRY_DELAY_MAX, group.repairs.period)
         self._group = group
+        self.loop = RestartLoop()
 
     def allows_auto_repair(self, now: float) -> bool:
         """Count a unit failure, and return True if the unit remains eligible for assignments."""
@@ -67,6 +90,7 @@ class Escalation:
 
     def choose(self, fault: Fault, now: float) -> Recovery:
         """Return the recovery for a fault. APPLICATION_RESTART stands for a restart of the whole unit."""
+        self.loop.count(f"{short_name(fault.component.name)} {fault.reason}", now)
         wanted = fault.recovery
         if wanted is Recovery.NO_RECOMMENDATION:
             wanted = fault.component.recovery

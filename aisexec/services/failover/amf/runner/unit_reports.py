@@ -12,10 +12,10 @@ from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     StepPending,
-    TroubleReport,
     UnitFailed,
     UnitPresence,
 )
+from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
 from aisexec_ipc.layouts.amf import Presence
@@ -31,7 +31,8 @@ class UnitReporter:
         self._unit = unit
         self._env = unit.env
         self._trouble_delay: Alarm | None = None
-        self._is_trouble_in_flight = False
+        self._loop_end: Alarm | None = None
+        self._is_trouble_in_flight = self._has_trouble_lasted = False
         self.reset()
 
     def reset(self) -> None:
@@ -69,25 +70,31 @@ class UnitReporter:
         if presence == self._presence:
             self._presence = None
 
-    def report_trouble(self, *, has_lasted: bool = False) -> None:
+    def report_trouble(self) -> None:
         """Bring the table's record of the unit's trouble up to date. New trouble waits for TROUBLE_DELAY."""
         host, config = self._env.host, self._unit.config
-        reason, has_failed = self._unit.trouble
-        reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
-        known = host.table.troubles.get(config.number)
-        if not reason and self._trouble_delay is not None:
-            self._trouble_delay.cancel()
-        is_current = (reason, has_failed) == (known[:2] if known else ("", False))
+        report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
+        reason = report.reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        report = report._replace(reason=reason)
+        loop_left = self._unit.escalation.loop.seconds_left(host.context.now)
+        if loop_left and (self._loop_end is None or not self._loop_end.pending):
+            self._loop_end = host.context.call_later(loop_left + TROUBLE_DELAY, self.report_trouble)
+        if not reason:
+            self._has_trouble_lasted = False
+            if self._trouble_delay is not None:
+                self._trouble_delay.cancel()
+        is_current = report[1:] == known[:3] if known else not reason
         if is_current or self._is_trouble_in_flight or not config.nodeid:
             return
-        if known or has_lasted:
+        if known or loop_left or self._has_trouble_lasted:
             self._is_trouble_in_flight = True
-            host.send(TroubleReport(config.number, reason, has_failed))
+            host.send(report)
         elif self._trouble_delay is None or not self._trouble_delay.pending:
             self._trouble_delay = host.context.call_later(TROUBLE_DELAY, self._on_trouble_lasted)
 
     def _on_trouble_lasted(self) -> None:
-        self.report_trouble(has_lasted=True)
+        self._has_trouble_lasted = True
+        self.report_trouble()
 
     def on_trouble_delivered(self) -> None:
         """Note that no report of trouble is in flight any more, and send the next one if it is due."""

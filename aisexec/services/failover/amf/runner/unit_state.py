@@ -17,7 +17,6 @@ from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
 from aisexec.services.failover.amf.messages import RunningUnit
-from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.checks import Checks
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
 from aisexec.services.failover.amf.runner.strays import Strays
@@ -276,17 +275,6 @@ class LocalUnit:
         instances = self.env.host.table.cluster.instances
         listed = {instances[number].label for number, one in self.assignments.items() if one.may_be_active}
         return any(one.instance and one.instance not in listed for one in self._active_steps)
-
-    @property
-    def trouble(self) -> tuple[str, bool]:
-        """What is wrong with the unit, or "", and whether that is a failure and not just a failing check."""
-        for name, fault in self.env.faults.items():
-            return f"{short_name(name)} {fault.reason}", True
-        if self.stopping_for:
-            return self.stopping_for, True
-        for name, problem in self.checks.problems.items():
-            return f"{short_name(name)} {problem}", False
-        return "", False
 
     def may_serve(self, instance: int) -> bool:
         """Return True if some component may still be doing the active work of an instance."""

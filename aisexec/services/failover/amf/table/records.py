@@ -57,6 +57,7 @@ class Trouble(NamedTuple):
 
     reason: str
     has_failed: bool
+    is_unknown: bool
     since: int
 
 

@@ -199,10 +199,10 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
                 set_node_fault(table, sender, report.reason)
         case ErrorReported() | ErrorCleared():
             _apply_error(table, report, time)
-        case TroubleReport(unit, reason, has_failed) if table.cluster.units[unit].nodeid == sender:
+        case TroubleReport(unit, reason) if table.cluster.units[unit].nodeid == sender:
             table.troubles.pop(unit, None)
             if reason:
-                table.troubles[unit] = Trouble(reason, has_failed, time)
+                table.troubles[unit] = Trouble(reason, report.has_failed, report.is_unknown, time)
         case FailbackDue(unit) if table.units[unit].failback is Failback.WAITING:
             table.units[unit].failback = Failback.DUE
             table.mark_group(table.cluster.units[unit].group)

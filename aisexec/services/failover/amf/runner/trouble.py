@@ -1,0 +1,56 @@
+"""What the guard's reports show about a unit, as far as its assignments in the table do not show it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec.services.failover.amf.messages import TroubleReport
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.table.records import ACTIVE
+
+NO_REPORT: Final = "the guard has not reported what runs"
+
+
+def trouble_of(unit: LocalUnit) -> TroubleReport:
+    """Return the unit's most serious problem. The reason is empty if it has none."""
+    number, host = unit.config.number, unit.env.host
+    if unit.assignments and not host.has_guard_report:
+        return TroubleReport(number, NO_REPORT, is_unknown=True)
+    if reason := failure_of(unit) or (interruption_of(unit) if _served(unit) else ""):
+        return TroubleReport(number, reason, has_failed=True)
+    for name, problem in unit.checks.problems.items():
+        return TroubleReport(number, f"{short_name(name)} {problem}")
+    loop = unit.escalation.loop
+    if loop.seconds_left(host.context.now):
+        return TroubleReport(number, f"it has failed repeatedly (last: {loop.reason})")
+    return TroubleReport(number)
+
+
+def failure_of(unit: LocalUnit) -> str:
+    """Return the failure from which the unit has not yet recovered, or ""."""
+    for name, fault in unit.env.faults.items():
+        return f"{short_name(name)} {fault.reason}"
+    return unit.stopping_for
+
+
+def interruption_of(unit: LocalUnit) -> str:
+    """Return which part of an active unit does not run, whatever has stopped it, or "" if all parts run."""
+    served = {"", *_served(unit)}
+    for component in unit.components:
+        if component.instance not in served or not unit.controls(component):
+            continue
+        name = short_name(component.name)
+        if unit.is_stopping(component):
+            return f"{name} is stopping"
+        if component.name not in unit.running or unit.starting is component:
+            return f"{name} is not running"
+        if component.promotes and component.name not in (unit.agent.promoted, unit.outdated_primary):
+            return f"{name} is not promoted"
+    return ""
+
+
+def _served(unit: LocalUnit) -> list[str]:
+    """Return the services for which the table shows the unit as active."""
+    instances = unit.env.host.table.cluster.instances
+    return [instances[n].label for n, one in unit.assignments.items() if one.role is ACTIVE and one.done]
