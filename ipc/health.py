@@ -63,7 +63,7 @@ class NodeState(StrEnum):
     LOST = "lost"
     """The node is absent from a partition that has quorum."""
     OFF = "off"
-    """The node has left cleanly, has been fenced, has been confirmed off or has not joined yet."""
+    """The node has left cleanly, has been fenced or has been confirmed off."""
     UNKNOWN = "unknown"
     """The node is absent, and this partition has no quorum."""
 
@@ -141,6 +141,8 @@ class NodeHealth(_Record):
     """The Unix time when an absent node was last seen from here, or None."""
     has_fault: bool = False
     """True if the node is a member, but has failed or uses other definitions."""
+    lacks_fence: bool = False
+    """True if the member would have to be fenced if it were lost, and its devices fail their test."""
 
     @property
     def is_member(self) -> bool:
@@ -213,6 +215,8 @@ class ClusterHealth(_Record):
         for node in self.nodes:
             if node.has_fault or not node.is_member:
                 groups.setdefault("faulty" if node.has_fault else node.state, []).append(node.name)
+            elif node.lacks_fence:
+                groups.setdefault("cannot be fenced", []).append(node.name)
         problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
         is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
         return problems + [f"durable state: {self.durable.state}"] * is_impaired

@@ -26,6 +26,7 @@ from aisexec.services.data.msg.engine import Msg
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.ledger.engine import Ledger
 
 SERVICES: tuple[type[Service], ...] = (
@@ -38,6 +39,7 @@ SERVICES: tuple[type[Service], ...] = (
     Pload,
     Mon,
     Wd,
+    FenceMonitor,
     Ledger,
     Durable,
     Ckpt,

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE
 
+import pytest
+
+from tests.cluster.test_aisctl import aisctl
 from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
+from tests.harness.cluster import Cluster
+from tests.harness.config_file import Settings
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
 AGENT = """#!/bin/sh
 while IFS='=' read -r name value; do eval "$name=\\$value"; done
 state=$dir/$device.$nodename
+[ ! -e "$dir/broken" ] || { echo "Unable to connect/login to fencing device" >&2; exit 1; }
 [ "$action" = status ] || echo "$device $nodename $action" >>"$dir/calls"
 case $device:$action in
     board:*) echo "login with $password failed"; exit 1 ;;
@@ -83,8 +90,46 @@ def test_levels_unfencing_and_commands(tmp_path: Path) -> None:
 
         assert amf(second, "fence", active) == (0, "")
         assert calls.read_text().count(f"pdu_b {active} off") == 2
+        levels = "powered off with pdu_a"
+        assert f"fenced by {standby} (node lost): {levels}" in amf(second, "history")[1]
         assert "cannot fence itself" in amf(second, "fence", standby)[1]
         assert "login with *** failed" in second.log.text(0)
         assert "hunter2" not in second.log.text(0)
     finally:
         env.close()
+
+
+@pytest.mark.tier("all")
+def test_broken_device_degrades_the_service_and_sends_an_alert(tmp_path: Path) -> None:
+    need("aa")
+    agent, alerts = tmp_path / "fence_mock", tmp_path / "alerts"
+    agent.write_text(AGENT)
+    agent.chmod(0o755)
+    device = f"fence_device {{\nname: pdu\nagent: {agent} dir={tmp_path} device=pdu\n}}\n"
+    settings = Settings(totem={"token": 3000}, quorum={"two_node": 1}, extra=f"amf {{\n{device}}}\n")
+    conf = f"alert = /usr/bin/tee -a {alerts}\nservice web {{\n run = /bin/sleep 1000\n}}\n"
+    with Cluster("aa", tmp_path, settings) as cluster:
+
+        def wait(condition: Callable[[], object]) -> None:
+            wait_until(condition, 60.0, lambda: "\n".join(one.log.text(0) for one in cluster.nodes.values()))
+
+        def has_alert(kind: str) -> bool:
+            return alerts.exists() and f'"{kind}"' in alerts.read_text()
+
+        for node in cluster.nodes.values():
+            (node.directory / "amf.conf").write_text(conf)
+        cluster.start()
+        wait(lambda: "Alerts are active" in cluster[1].log.text(0))
+
+        (tmp_path / "broken").touch()
+        assert amf(cluster[1], "fence-test", config=cluster[1].configuration)[0] == 1
+        wait(lambda: has_alert("service_degraded"))
+        for node in cluster.nodes.values():
+            status = aisctl(node, "status", 1)
+            assert "It cannot fail over safely" in status
+            assert "Unable to connect/login to fencing device" in status
+
+        (tmp_path / "broken").unlink()
+        wait(lambda: has_alert("service_recovered"))
+        wait(lambda: "cannot be fenced" not in aisctl(cluster[2], "status", None))
+        assert not (tmp_path / "calls").exists(), "a test has switched something"

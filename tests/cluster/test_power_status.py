@@ -36,7 +36,7 @@ def test_node_that_is_off_is_fenced_without_waiting_for_consensus_or_fence_delay
         (tmp_path / "node1.off").touch()
         pair.lose_power(1)
         assert pair.wait_for().node == "node2"
-        assert (tmp_path / "actions").read_text().splitlines()[-3:] == [
-            "status node1", "off node1", "status node1",
-        ]  # fmt: skip
+        # The periodic test of node2's device may come at any time.
+        actions = [line for line in (tmp_path / "actions").read_text().splitlines() if line != "status node2"]
+        assert actions[-3:] == ["status node1", "off node1", "status node1"]
         pair.nodes[2].log.wait_for("no response, and its fence device reports it off", TIMEOUT)

@@ -10,7 +10,7 @@ from typing import Final
 
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.load import load
-from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState, Target
+from aisexec.services.fencing.fence_topology import REQUEST_KEY, TEST_REQUEST_KEY, RequestState, Target
 from aisexec_tools.amf.fence_test import DeviceTest, Outcome, check_devices
 from libais import amf_admin, cmap
 from libais.errors import CsException, NotExistError
@@ -50,6 +50,9 @@ def fence_test(node: str | None) -> tuple[list[DeviceTest], str]:
         tests = check_devices(topology, targets, _members())
     except ValueError as error:
         return [], f"{error}; run `aisexec -t`"
+    # The daemons repeat the test with the settings in use, so that the status shows a failure or a repair.
+    with suppress(CsException), cmap.Handle() as values:
+        values.set_uint64(TEST_REQUEST_KEY, time.time_ns())
     failures = (Outcome.FAILED, Outcome.NO_DEVICE) if node else (Outcome.FAILED,)
     failed = dict.fromkeys(one.node for one in tests if one.outcome in failures)
     return tests, f"the test has failed for {', '.join(failed)}" if failed else ""

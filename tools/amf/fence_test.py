@@ -12,7 +12,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from aisexec.services.base.programs import Ran, describe_exit
-from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, REPORTS_RUNNING_NODE_OFF
 from aisexec.services.fencing.fence_topology import Device, Target, Topology
 
 PARALLEL_MAX: Final = 8
@@ -77,10 +77,10 @@ def check_devices(
 
 
 def _ask(device: Device, *, is_running: bool) -> tuple[Outcome, str]:
-    if device.options is None:
+    if not device.test_action:
         return Outcome.UNTESTED, "a custom command cannot be tested without fencing the node"
     try:
-        result = _run(device, "status" if device.has_status else "monitor")
+        result = _run(device, device.test_action)
     except OSError as error:
         return Outcome.FAILED, f"cannot run it: {error.strerror}"
     except subprocess.TimeoutExpired:
@@ -92,7 +92,7 @@ def _ask(device: Device, *, is_running: bool) -> tuple[Outcome, str]:
     if is_running and device.unfences:
         return Outcome.FAILED, "the node is a member, but is not unfenced; see its log"
     if is_running:
-        return Outcome.FAILED, "it reports a running node as off; check the plug or address"
+        return Outcome.FAILED, f"it {REPORTS_RUNNING_NODE_OFF}"
     return Outcome.OFF, ""
 
 

@@ -72,7 +72,7 @@ def as_text(cluster: str, rows: Sequence[Row], now: float, model: ClusterHealth)
 
 def _node_notes(model: ClusterHealth) -> Iterator[str]:
     for node in model.nodes:
-        if node.has_fault or node.state is not NodeState.ONLINE:
+        if node.reason or node.state is not NodeState.ONLINE:
             yield f"{node.name}: {node.state}. {node.reason}"
 
 

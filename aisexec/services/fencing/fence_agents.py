@@ -41,6 +41,9 @@ FABRIC: Final = frozenset(
 )
 """The agents that disable a port of a switch or a virtual network, and leave the node running."""
 
+CRASH_DUMP: Final = frozenset({"fence_kdump"})
+"""The agents that succeed only while a node is writing a crash dump, and so not after a power failure."""
+
 HEURISTICS: Final = frozenset({"fence_heuristics_ping"})
 """The agents that only decide whether the rest of their level is tried, and do nothing to the node."""
 
@@ -50,6 +53,8 @@ SECRET_OPTION: Final = re.compile(
 """Matches the names of the options whose values are secret."""
 
 HIDDEN: Final = "***"
+
+REPORTS_RUNNING_NODE_OFF: Final = "reports a running node as off; check the plug or address"
 
 USAGE_HINT: Final = "for usage"
 """The end of the line with which agents follow up an error. Only the last line of their output is shown."""

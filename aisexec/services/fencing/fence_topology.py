@@ -28,6 +28,9 @@ FENCE_TIMEOUT_MS: Final = 60_000
 REQUEST_KEY: Final = "runtime.aisexec.fence_request."
 """This prefix and a node id name the cmap key with the state of an operator's last request to fence it."""
 
+TEST_REQUEST_KEY: Final = "runtime.fence_test"
+"""The cmap key that `aisctl node fence-test` changes, so that the daemons test the devices, too."""
+
 
 class RequestState(StrEnum):
     """The values of REQUEST_KEY. FAILED is followed by a colon and the reason."""
@@ -77,6 +80,16 @@ class Device(NamedTuple):
     def is_heuristic(self) -> bool:
         """True if the device does nothing to the node, and only decides whether its level goes on."""
         return self.program.rpartition("/")[2] in fence_agents.HEURISTICS
+
+    @property
+    def needs_crash_dump(self) -> bool:
+        """True if the device fences only a node whose kernel has crashed."""
+        return self.program.rpartition("/")[2] in fence_agents.CRASH_DUMP
+
+    @property
+    def test_action(self) -> str:
+        """The action that tests the device and switches nothing. A custom command has none."""
+        return "" if self.options is None else "status" if self.has_status else "monitor"
 
     @property
     def label(self) -> str:

@@ -8,13 +8,13 @@ the wait for the lease.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
 from functools import partial
 from typing import Final, NamedTuple
 
 from aisexec.services.base.lease import configured_lease
-from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.fence_agents import IS_OFF
 from aisexec.services.fencing.fence_topology import Device, Level, Target, Topology
 from aisexec.services.fencing.tasks import (
@@ -82,6 +82,18 @@ class FenceConfig(Topology):
         except ValueError:
             return False
 
+    def can_fence_without(self, nodeid: int, failed: Set[str], *, must_power_off: bool) -> bool:
+        """Return True if a level can fence a node after any kind of failure, and uses no `failed` device."""
+        try:
+            levels = self.levels(self._target(nodeid))
+        except ValueError:
+            return False
+        return any(
+            not any(one.name in failed or one.needs_crash_dump for one in level)
+            and (_cuts_power(level) if must_power_off else not all(one.is_heuristic for one in level))
+            for level in levels
+        )
+
     def _target(self, nodeid: int) -> Target:
         return Target(nodeid, self._context.options.names.get(nodeid) or str(nodeid))
 
@@ -95,6 +107,10 @@ class Hooks(NamedTuple):
 
     may_run: Callable[[], bool]
     on_fenced: Callable[[int, bool], None]
+    on_active: Callable[[Fence, bool], None]
+    """Called before an operation first uses a device, and after it has last used one."""
+    record: Callable[[int, str, str], None]
+    """Adds to the history what this node has done to another, and the details."""
 
 
 class Fence:
@@ -105,7 +121,7 @@ class Fence:
         self._context = tasks.context
         self._config = FenceConfig(tasks.context)
         self._target = target
-        self._may_run, self._on_fenced = hooks
+        self._may_run, self._on_fenced, self._on_active, self._record = hooks
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
         self.has_succeeded = False
@@ -116,6 +132,9 @@ class Fence:
         self._switched_off: dict[str, Device] = {}
         """The devices that have to be switched on again when the node has been fenced."""
         self._is_powered_off = self._must_power_off = False
+        self._reason = "node lost"
+        self._level: Level = ()
+        """The level that has succeeded."""
 
     def start(self, delay: float) -> None:
         """Fence a lost node after `delay` seconds, and retry until that succeeds."""
@@ -123,22 +142,31 @@ class Fence:
 
     def start_requested(self, reason: str, *, must_power_off: bool) -> None:
         """Make one attempt to fence a node, which may be a member."""
-        self.is_requested, self._must_power_off = True, must_power_off
-        self._start(self._fence_on_request(reason))
+        self.is_requested, self._must_power_off, self._reason = True, must_power_off, reason
+        self._start(self._fence_on_request())
 
     def _start(self, steps: Steps) -> None:
-        self._task = Task(self._tasks, f"fence={self._target.name}", steps)
+        def to_the_end() -> Steps:
+            yield from steps
+            yield Notify(partial(self._on_active, self, False))
+
+        self._on_active(self, True)
+        self._task = Task(self._tasks, f"fence={self._target.name}", to_the_end())
         self._task.resume()
 
     def cancel(self) -> None:
         """Stop trying to fence the node."""
         self._task.cancel()
+        self._on_active(self, False)
         self._report("" if self.has_succeeded else "the membership has changed meanwhile")
 
     def _report(self, problem: str) -> None:
         callbacks, self.on_done = self.on_done, []
         for callback in callbacks:
             callback(problem)
+
+    def _add_to_history(self, what: str, detail: str) -> None:
+        self._record(self._target.nodeid, what, f" ({self._reason}): {detail}")
 
     def _fence_lost_node(self, delay: float) -> Steps:
         log, name = self._context.log, self._target.name
@@ -151,6 +179,8 @@ class Fence:
         log(LOG_NOTICE, f"Fencing {name} (node lost); takeover follows when fencing succeeds")
         self.progress = f"fencing of {name}"
         while problem := (yield from self._try_levels()):
+            if pause == RETRY_MIN:  # the retries would push everything else out of the history
+                self._add_to_history("could not be fenced by", problem)
             self.progress = f"fencing of {name}, which has failed so far: {problem}"
             until = "fencing succeeds" if self._config.is_required else "its lease expires"
             text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; takeover follows when"
@@ -160,9 +190,9 @@ class Fence:
             pause = min(2 * pause, RETRY_MAX)
         yield from self._finish(is_proof=True)
 
-    def _fence_on_request(self, reason: str) -> Steps:
+    def _fence_on_request(self) -> Steps:
         context, (nodeid, name) = self._context, self._target
-        context.log(LOG_NOTICE, f"Fencing {name} on request: {reason}")
+        context.log(LOG_NOTICE, f"Fencing {name} on request: {self._reason}")
         was_member = nodeid in context.members
         problem = yield from self._try_levels()
         if not problem and was_member and self._is_powered_off:
@@ -174,6 +204,7 @@ class Fence:
                 problem = "the device reports success, but the node is still a member. Check its options"
         if problem:
             context.log(LOG_ERR, f"Fencing {name} failed: {problem}")
+            self._add_to_history("could not be fenced by", problem)
             yield Notify(partial(self._report, problem))
         else:  # a member that has only lost its storage unfences itself again
             yield from self._finish(is_proof=self._is_powered_off or not was_member)
@@ -182,6 +213,8 @@ class Fence:
         log, (nodeid, name) = self._context.log, self._target
         self.progress, self.has_succeeded = "", True
         log(LOG_NOTICE, f"Fenced {name}")
+        how = "powered off" if self._is_powered_off else "cut off"
+        self._add_to_history("fenced by", f"{how} with {' + '.join(one.label for one in self._level)}")
         if is_proof:
             yield Notify(partial(self._on_fenced, nodeid, self._is_powered_off))
         yield Notify(partial(self._report, ""))
@@ -202,7 +235,7 @@ class Fence:
             elif self._must_power_off and not _cuts_power(level):
                 problem = "it only cuts off storage, which leaves a member in the cluster"
             elif not (problem := (yield from self._try_level(level))):
-                self._is_powered_off = _cuts_power(level)
+                self._is_powered_off, self._level = _cuts_power(level), level
                 return ""
             problems.append(problem)
             if number < len(levels):
@@ -269,12 +302,22 @@ class Fencing:
     """The fence operations that this node is running. `on_fenced` gets a node, and whether it is off."""
 
     def __init__(
-        self, context: Context, may_run: Callable[[], bool], on_fenced: Callable[[int, bool], None]
+        self,
+        monitor: FenceMonitor,
+        may_run: Callable[[], bool],
+        on_fenced: Callable[[int, bool], None],
+        record: Callable[[int, str, str], None],
     ) -> None:
-        self.config = FenceConfig(context)
-        self.tasks = Tasks(context)
-        self._hooks = Hooks(may_run, on_fenced)
+        self.config = FenceConfig(monitor.context)
+        self.tasks = monitor.tasks
+        self._monitor = monitor
+        self._hooks = Hooks(may_run, on_fenced, self._on_active, record)
         self._fences: dict[int, Fence] = {}
+        self._active: set[Fence] = set()
+
+    def _on_active(self, fence: Fence, is_active: bool) -> None:
+        self._active = self._active | {fence} if is_active else self._active - {fence}
+        self._monitor.set_fencing(bool(self._active))
 
     def progress(self, nodeid: int) -> str:
         """Return what the fencing of a node is waiting for, or "" if this node is not fencing it."""
@@ -347,7 +390,3 @@ class Fencing:
         """Stop all unfinished operations, so that their results are not used as proof."""
         for nodeid in list(self._fences):
             self.cancel(nodeid)
-
-    def on_guard_event(self, event: ProgramEvent) -> None:
-        """Pass on the result of a command."""
-        self.tasks.on_guard_event(event)

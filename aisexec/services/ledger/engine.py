@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from math import ceil, inf
-from typing import ClassVar, Final
+from typing import ClassVar, Final, cast
 
 from aisexec import icmap
 from aisexec.config.types.lease_length import STOPPING
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.ledger import changes, codec, settings, storage, terms
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.decision import Decision, decide
@@ -54,14 +54,15 @@ class Ledger(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context) if context.options.votequorum else NoLedger(context)
+        monitor = cast("FenceMonitor", others[FenceMonitor.id])
+        return (cls if context.options.votequorum else NoLedger)(context, monitor)
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, monitor: FenceMonitor) -> None:
         super().__init__(context)
         self._wish = settings.configured_charter(context)
         self.facts = facts = Facts(context.nodeid, Memory(storage.doubted(self._wish), has_had_state=False))
         self.decision = Decision(lease=self._wish.lease_ms / 1000)
-        self.fences = Fences(context, facts, self._send, self._update)
+        self.fences = Fences(monitor, facts, self._send, self._update)
         self.explain = Explanations(context, facts, self.fences)
         self.release_140 = Release140(context, facts, self._on_delivered)
         self.clients_stop_at = -inf
@@ -139,9 +140,6 @@ class Ledger(Service):
         self.facts.is_forced = quorum_view(self.context).overrides(ring.seq, ring.members)
         self.fences.configure()
         self.context.call_later(0.0, self._update)  # votequorum has yet to count the votes again
-
-    def on_guard_event(self, event: ProgramEvent) -> None:
-        self.fences.fencing.on_guard_event(event)
 
     def on_device_voted(self, votes: bool) -> None:
         facts = self.facts
@@ -422,8 +420,8 @@ class NoLedger(Ledger):
     syncs: ClassVar[bool] = False
     has_provider: ClassVar[bool] = False
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
+    def __init__(self, context: Context, monitor: FenceMonitor) -> None:
+        super().__init__(context, monitor)
         self._update()
 
     def _update(self) -> None:

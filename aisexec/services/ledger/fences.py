@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Set
 from math import inf
+from typing import NamedTuple
 
 from aisexec.config.types.lease_length import takeover_time
-from aisexec.services.base.service import Context
 from aisexec.services.corosync.votequorum.view import quorum_view
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.failed_stops import MemberFences
 from aisexec.services.fencing.fence_topology import Target
 from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.messages import Departure
 from aisexec.services.fencing.power_status import PowerStatus
 from aisexec.services.fencing.unfencing import Term, Unfencing
 from aisexec.services.ledger.charter import Use
@@ -19,18 +21,32 @@ from aisexec.services.ledger.facts import NO_TERM, UNLISTED, ConfirmOff, Facts
 from aisexec.totem.types import LOG_WARNING, Configuration
 
 
+class FailedTests(NamedTuple):
+    """The failed tests of one member's fence devices."""
+
+    problems: str
+    """What has failed on which nodes."""
+    is_fatal: bool
+    """True if no level works from the node that would have to fence the member."""
+
+
 class Fences:
     """Follows the ledger's decision. `send` multicasts a proof, and `update` has it decide again."""
 
     def __init__(
-        self, context: Context, facts: Facts, send: Callable[[ConfirmOff], None], update: Callable[[], None]
+        self,
+        monitor: FenceMonitor,
+        facts: Facts,
+        send: Callable[[ConfirmOff], None],
+        update: Callable[[], None],
     ) -> None:
-        self._context = context
+        self._context = context = monitor.context
+        self.monitor = monitor
         self._facts = facts
         self._send = send
         self._update = update
         self.decision = Decision()
-        self.fencing = Fencing(context, lambda: self.decision.term is not None, self._on_fenced)
+        self.fencing = Fencing(monitor, lambda: self.decision.term is not None, self._on_fenced, self._record)
         self.unfencing = Unfencing(self.fencing.tasks)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates)
         self._member_fences = MemberFences(context, self.fencing, update)
@@ -47,6 +63,8 @@ class Fences:
         """When each absent node was last in a ring with this one."""
         self._cut_off: set[int] = set()
         """The nodes that this node has cut off from storage in this term."""
+        self._confirmed_early: set[int] = set()
+        """The nodes that an operator has confirmed off here, for this ring's next term."""
         self._restart_deadlines: dict[int, float] = {}
         self._names: dict[int, str] = {}
         self._term: Term | None = None
@@ -84,12 +102,17 @@ class Fences:
     def on_configuration(self, change: Configuration) -> None:
         self.power_status.cancel()
         self.lost_at.update(dict.fromkeys(change.left, self._context.ring_ended_at))
+        ring = self._facts.ring
+        for nodeid in ring.statuses.keys() & change.left:
+            if Use.SERVICES in ring.left.get(nodeid, Use.NONE):
+                self.monitor.note_departure(nodeid, Departure.LEFT)
 
     def on_new_ring(self) -> None:
         """Forget that members were off: they are back."""
         members = self._facts.ring.members
         self.known_off -= members
         self.confirmed_off -= members
+        self._confirmed_early.clear()
         for nodeid in members:
             self.lost_at.pop(nodeid, None)
             self._restart_deadlines.pop(nodeid, None)
@@ -100,6 +123,7 @@ class Fences:
         facts, members = self._facts, self._facts.ring.members
         if not continues:
             self.known_off.clear()
+            self.monitor.departures = dict.fromkeys(self._confirmed_early, Departure.CONFIRMED_OFF)
             self.fencing.cancel_all()
         only_loses_members = continues and members <= self._term_members
         self._term = Term(only_loses_members and not facts.memory.charters.is_proof_only)
@@ -121,7 +145,17 @@ class Fences:
         """Return True if a node has announced a restart of its daemon, and still has time to return."""
         return self._context.now < self._restart_deadlines.get(nodeid, -inf)
 
+    def has_joined(self, nodeid: int) -> bool:
+        """Return True if an absent node has been a member with this daemon, or in the term's past."""
+        absence = self.decision.absences.get(nodeid)
+        return nodeid in self.lost_at or (absence is not None and absence.wait.was_member)
+
     def _on_fenced(self, nodeid: int, is_off: bool) -> None:
+        if is_off:
+            self.monitor.note_departure(nodeid, Departure.FENCED)
+        self._give_proof(nodeid, is_off=is_off)
+
+    def _give_proof(self, nodeid: int, *, is_off: bool) -> None:
         if is_off:
             self.known_off.add(nodeid)
             self._context.report_nodes_off(self.known_off)
@@ -142,7 +176,8 @@ class Fences:
         if not context.options.votequorum:
             return True
         if ring.has_term:
-            self._on_fenced(nodeid, is_off=True)
+            self._give_proof(nodeid, is_off=True)
+            self._record_confirmation(nodeid)
             return True
         votes = dict(quorum.votes)
         total = max(quorum.expected, sum(votes.values()) + quorum.device)
@@ -151,7 +186,17 @@ class Fences:
             return False
         self._send(ConfirmOff(NO_TERM, nodeid))
         context.report_nodes_off(ring.off | {nodeid})
+        self._confirmed_early.add(nodeid)
+        self._record_confirmation(nodeid)
         return True
+
+    def _record_confirmation(self, nodeid: int) -> None:
+        self.monitor.note_departure(nodeid, Departure.CONFIRMED_OFF)
+        self._record(nodeid, "confirmed off by an operator on", "")
+
+    def _record(self, nodeid: int, what: str, detail: str) -> None:
+        here = self.name_of(self._context.nodeid)
+        self.monitor.record(nodeid, self.name_of(nodeid), f"{what} {here}{detail}")
 
     def fence(self, nodeid: int, reason: str, on_done: Callable[[str], None]) -> None:
         """Make one attempt to fence another node, member or not. See `Fencing.request`."""
@@ -175,8 +220,9 @@ class Fences:
         self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
         self._note_failed_stops({one for one in statuses if decision.term and statuses[one].has_failed_stop})
         to_remove = set(filter(self.is_to_be_removed, self.failed_stops))
-        able = (one for one, status in statuses.items() if status.can_fence and one not in to_remove)
-        starts = dict(self._candidates()) if context.nodeid == min(able, default=None) else None
+        candidates = dict(self._candidates())
+        self._assign_tests(is_fence_due=bool(candidates or to_remove))
+        starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
         if not decision.is_deciding:
             due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
             self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay)
@@ -184,6 +230,11 @@ class Fences:
             if self.can_power_off(nodeid):
                 self._member_fences.ensure(nodeid, self.name_of(nodeid))
         return min((start for start in (starts or {}).values() if start > context.now), default=inf)
+
+    def _fencer(self, without: Set[int]) -> int | None:
+        """Return the member that runs the fence devices when these nodes have to be fenced."""
+        statuses = self._facts.ring.statuses.items()
+        return min((one for one, status in statuses if status.can_fence and one not in without), default=None)
 
     def _candidates(self) -> Iterator[tuple[int, float]]:
         """Yield the nodes that have to be fenced, each with the earliest time for that."""
@@ -233,6 +284,28 @@ class Fences:
                 advice = f"if it is powered off, run: aisctl node confirm-off {name}"
                 return f"{name} may have fenced this node; {advice}"
         return ""
+
+    # Tests of the devices.
+
+    def _assign_tests(self, *, is_fence_due: bool) -> None:
+        here, first = self._context.nodeid, self._fencer(without=frozenset())
+        names = {one: self.name_of(one) for one in self._facts.ring.members - {here} if not is_fence_due}
+        assigned = set(names) if here == first else set()
+        if first is not None and here == self._fencer(without={first}):
+            assigned = {first}
+        self.monitor.follow(names, assigned, has_term=self.decision.term is not None)
+
+    def failed_tests(self, nodeid: int) -> FailedTests | None:
+        """Return the failed tests of a member's devices, or None if there are none."""
+        found = list(self.monitor.failures(nodeid))
+        if not found:
+            return None
+        fencer, charters = self._fencer(without={nodeid}), self._facts.memory.charters
+        failed = {one.device for tester, one in found if tester == fencer}
+        must_power_off = charters.is_proof_only or Use.SERVICES in charters.proof_for(nodeid)
+        has_level = self.fencing.config.can_fence_without(nodeid, failed, must_power_off=must_power_off)
+        problems = "; ".join(f"on {self.name_of(tester)}, {one.problem}" for tester, one in found)
+        return FailedTests(problems, is_fatal=bool(failed) and not has_level)
 
     # Members that cannot stop a service.
 

@@ -24,7 +24,7 @@ ONE_MACHINE: Final = re.compile(r"fence_(ipmi|ilo|idrac|drac|imm|redfish|amt|irm
 _DELAY: Final = (
     "fence_delay applies only with two_node, where the node with fewer services waits for all of it"
 )
-_NOT_RUN: Final = Option((), Outcome.IRRELEVANT, "aisexec does not run this action by itself")
+_NOT_RUN: Final = Option((), Outcome.IRRELEVANT, "aisexec chooses how it tests a fence device")
 
 PARAMETERS: Final[Mapping[str, Option]] = {
     "pcmk_off_action": Option(("off",), Outcome.NOT_CONVERTED, "aisexec always fences with action=off"),
@@ -131,7 +131,7 @@ class Fencing:
                 OPERATION_KEYS, "a fence device is not started"
             )
             if operation.get("name") == "monitor":
-                operation.differ("fence devices are not monitored; run 'aisctl node fence-test' regularly")
+                operation.differ("aisexec tests every fence device once a minute, with action=status")
             elif operation.get("name") not in ("start", "stop"):
                 operation.differ("a fence device has no such operation; its parameters set the timeouts")
         self._delays += [self._delay(given, name) for name in ("pcmk_delay_max", "pcmk_delay_base", "delay")]

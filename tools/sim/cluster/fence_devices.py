@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, Protocol
 
 from aisexec.config.types.cluster import Node as Named
 from aisexec.services.base.programs import Command
+from aisexec.services.fencing.device_tests import TEST_COMPONENT
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING, read_agent
 from aisexec_tools.sim.cluster.machine import host_name
 
@@ -20,7 +21,7 @@ FAILED: Final = 1
 
 SUPPLIES: Final = 2
 
-FENCE_COMPONENTS: Final = ("fence=", "unfence=")
+FENCE_COMPONENTS: Final = ("fence=", "unfence=", TEST_COMPONENT)
 """The prefixes of the component names under which the ledger runs fence commands."""
 
 
@@ -84,6 +85,8 @@ class FenceDevices:
         nodeid = self.nodeid_of(name)
         if nodeid not in self._nodes or self.fails or options.get("ip") in self.unreachable:
             return FAILED
+        if action == "monitor":
+            return 0
         if agent == "fence_kdump":
             return 0 if action == "off" and nodeid in self.dumping else FAILED
         if agent in UNFENCING:

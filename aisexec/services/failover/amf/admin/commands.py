@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 import struct
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -33,6 +34,7 @@ from aisexec_ipc.layouts.amf import (
     AmfRequest,
     Entity,
     Operation,
+    Row,
     pack_document,
     pack_rows,
     pack_text,
@@ -101,7 +103,12 @@ class Commands:
         if name and target is None:
             self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.NOT_EXIST, []))
             return
-        rows = list(history_rows(table, target))
+        fence_rows = (
+            Row(Entity.NODE, one.node, "", one.node, one.text, one.nodeid, since=one.time)
+            for one in reversed(self._ledger.fences.monitor.history.actions)
+            if target is None or target.entity is Entity.CLUSTER or target == (Entity.NODE, one.nodeid)
+        )
+        rows = list(heapq.merge(history_rows(table, target), fence_rows, key=lambda row: -row.since))
         self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.OK, rows, request.skip))
 
     def _why(self, client: Client, message: bytes) -> None:

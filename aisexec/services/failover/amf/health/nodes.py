@@ -2,9 +2,21 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from aisexec.services.failover.amf.health.view import Absence, View, confirm_off_step
+from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.health import NodeHealth, NodeState, Release
 from aisexec_ipc.layouts.amf import Entity
+
+NOT_JOINED: Final = "It has not joined since this node's daemon started"
+
+_DEPARTURES: Final = {
+    Departure.LEFT: "It has left cleanly.",
+    Departure.CONFIRMED_OFF: "An operator has confirmed that it is off.",
+    Departure.FENCED: "It has been fenced.",
+    None: "It has left cleanly, or has been fenced or confirmed off; no member knows which.",
+}
 
 
 def node_health(view: View, nodeid: int) -> NodeHealth:
@@ -26,7 +38,18 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     elif fault:
         reason = f"It has failed and gets no services: {fault}."
         step = f"Remove the cause, and run: aisctl node clear {name}"
-    return NodeHealth(name, nodeid, state, reason, step, has_fault=bool(fault) or nodeid in table.mismatched)
+    has_fault, tests = bool(fault) or nodeid in table.mismatched, view.fence_tests(nodeid)
+    if tests is not None:
+        what = "It cannot be fenced" if tests.is_fatal else "A test of its fence devices fails"
+        reason, step = f"{reason} {what}: {tests.problems}.".lstrip(), f"{step} {fence_step(name)}".lstrip()
+    is_fatal = tests is not None and tests.is_fatal
+    lacks_fence = is_fatal and (view.requires_fence or view.release_of(nodeid) is Release.FENCE)
+    return NodeHealth(name, nodeid, state, reason, step, has_fault=has_fault, lacks_fence=lacks_fence)
+
+
+def fence_step(name: str) -> str:
+    """Return the advice for a node whose fence device fails its test."""
+    return f"Repair the fence device or its settings, and run: aisctl node fence-test {name}"
 
 
 def maintenance_step(view: View, nodeid: int) -> str:
@@ -38,17 +61,19 @@ def maintenance_step(view: View, nodeid: int) -> str:
 def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
     name, risky = view.names[nodeid], False
     state, step = NodeState.LOST, f"Check the power, the network and the daemon of {name}."
+    silence = "It does not answer" if absence.has_joined else NOT_JOINED
     if not view.quorate:
-        state, reason = NodeState.UNKNOWN, "It cannot be reached from this node, and may be running services."
+        silence = "It cannot be reached from this node" if absence.has_joined else NOT_JOINED
+        state, reason = NodeState.UNKNOWN, f"{silence}, and may be running services."
     elif absence.is_off:
         state, step = NodeState.OFF, f"Start {name} or its daemon."
-        reason = "It has left cleanly, has been fenced or confirmed off, or has not joined yet."
+        reason = _DEPARTURES[absence.departure]
     elif absence.awaited:
-        reason = f"It does not answer, and may be running services. A takeover waits for {absence.awaited}."
+        reason = f"{silence}, and may be running services. A takeover waits for {absence.awaited}."
         if risky := absence.release is not Release.TIME:
             step = confirm_off_step(name)
     elif view.may_run_twice:
-        reason = "It does not answer. If it is only cut off, it runs the services too (split brain)."
+        reason = f"{silence}. If it is only cut off, it runs the services too (split brain)."
     else:
-        reason = "It does not answer, and holds no services."
+        reason = f"{silence}, and holds no services."
     return NodeHealth(name, nodeid, state, reason, step, risky, absence.since)

@@ -90,6 +90,9 @@ class Observer:
             survives=cache(lambda nodeid: self.may_act_without({nodeid})),
             here=self._here,
             votes=self._quorum.member_votes(),
+            fence_tests=cache(ledger.fences.failed_tests),
+            release_of=self.release_of,
+            requires_fence=ledger.decision.requires_fence,
         )
 
     def _here(self, group: int) -> Here:
@@ -123,6 +126,11 @@ class Observer:
         return None if lost_at is None else round(context.wall_time / 1e9 - (context.now - lost_at), 3)
 
     def _absence(self, nodeid: int) -> Absence:
+        fences = self._ledger.fences
+        departure, has_joined = fences.monitor.departures.get(nodeid), fences.has_joined(nodeid)
+        return self._wait_for(nodeid)._replace(departure=departure, has_joined=has_joined)
+
+    def _wait_for(self, nodeid: int) -> Absence:
         ledger, since = self._ledger, self.lost_since(nodeid)
         if ledger.decision.term is None:
             return Absence(since, awaited="the new membership" if ledger.has_provider else "")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
-from aisexec.services.failover.amf.health.nodes import maintenance_step
+from aisexec.services.failover.amf.health.nodes import fence_step, maintenance_step
 from aisexec.services.failover.amf.health.targets import NO_VOTE, reachable, remedy, takeover_problem
 from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step, device_step
 from aisexec.services.failover.amf.messages import FIT, Shortfall
@@ -76,6 +76,7 @@ class _Service:
             or self._not_running()
             or self._broken()
             or self._unprotected(spares, problems)
+            or self._unfenceable()
             or self._impaired()
             or Verdict(Health.HEALTHY)
         )
@@ -136,7 +137,7 @@ class _Service:
         if not awaited:
             return None
         slowest = max(awaited, key=lambda one: (absences[one].release, one in suspects))
-        _, _, what, release = absences[slowest]
+        what, release = absences[slowest].awaited, absences[slowest].release
         if suspects:
             state = Health.UNKNOWN
             reason = f"It may be running on {self.view.named(suspects)} (node lost). A takeover waits"
@@ -327,6 +328,15 @@ class _Service:
             step = "Add a third vote, or see 'Two servers' in the manual."
             step = f"Bring {view.named(view.absences)} back into the cluster." if view.absences else step
             return Verdict(Health.DEGRADED, reason, step)
+        return None
+
+    def _unfenceable(self) -> Verdict | None:
+        view = self.view
+        for nodeid in (unit.nodeid for unit in self.active if unit.nodeid):
+            tests, name = view.fence_tests(nodeid), view.named([nodeid])
+            if tests is not None and tests.is_fatal and view.release_of(nodeid) is Release.FENCE:
+                reason = f"It cannot fail over safely, because {name} cannot be fenced: {tests.problems}."
+                return Verdict(Health.DEGRADED, reason, fence_step(name))
         return None
 
     def _impaired(self) -> Verdict | None:

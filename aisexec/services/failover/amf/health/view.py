@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.fencing.messages import Departure
+from aisexec.services.ledger.fences import FailedTests
 from aisexec_ipc.health import Health, Release, abbreviate
 
 
@@ -21,6 +23,10 @@ class Absence(NamedTuple):
     awaited: str = ""
     """What a takeover from the node waits for, to follow "waiting for". Empty once it is released."""
     release: Release = Release.TIME
+    departure: Departure | None = None
+    """Why the node is off, if a member knows that."""
+    has_joined: bool = True
+    """False if the node has been absent since this daemon started, and no member knows of it as a member."""
 
 
 class Here(NamedTuple):
@@ -51,6 +57,11 @@ class View:
     here: Callable[[int], Here]
     """Returns what the guard has reported about a group on this node, whatever the table says."""
     votes: MemberVotes
+    fence_tests: Callable[[int], FailedTests | None]
+    """Returns the failed tests of a member's fence devices."""
+    release_of: Callable[[int], Release]
+    """Returns what a takeover from a member would wait for."""
+    requires_fence: bool
 
     def runs_here(self, group: int) -> bool:
         """Return True if this node is known to be doing the active work of a group."""

@@ -9,6 +9,7 @@ from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Client
 from aisexec.services.data.lck.engine import Lck
 from aisexec.services.data.lck.limits import LCK_CALLS_MAX
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.ledger.engine import NoLedger
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -29,7 +30,7 @@ class Node:
         self.context = StageContext()
         self.context.now = 1.0
         self.context.room = 1_000_000
-        self.ledger = ledger(self.context)
+        self.ledger = ledger(self.context, FenceMonitor(self.context))
         self.lck = Lck(self.context, self.ledger)
         self.handlers = self.lck.requests()
         self.lck.start()

@@ -1,0 +1,135 @@
+"""Tests the fence devices of other nodes from this node, one at a time and without switching anything.
+
+Pacemaker runs the action `monitor`, by pcs's default every 60 s, and tries it twice. The action here is
+`status` where the agent has one, because that also shows whether the node's plug or address is right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Set
+from functools import partial
+from math import inf
+from typing import Final
+
+from aisexec.services.base.timers import Alarm
+from aisexec.services.fencing.fence_agents import IS_OFF, REPORTS_RUNNING_NODE_OFF
+from aisexec.services.fencing.fence_topology import Device, Target, Topology
+from aisexec.services.fencing.messages import Failure, one_line
+from aisexec.services.fencing.tasks import Notify, Sleep, Steps, Task, Tasks, act, has_status, problem_of
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+TEST_COMPONENT: Final = "fence-test="
+"""The prefix of the name under which the guard runs a test."""
+
+TEST_INTERVAL: Final = 60.0
+"""Seconds from the end of a test of a node's devices to the next one."""
+
+RETEST_INTERVAL: Final = 15.0
+"""The same while one of them fails."""
+
+TEST_DELAY: Final = 2.0
+"""The unit, in seconds, of the pause before a first test and before a second attempt."""
+
+
+class DeviceTests:
+    """This node's tests. Calls `on_change` when `failures` has changed."""
+
+    def __init__(self, tasks: Tasks, on_change: Callable[[], None]) -> None:
+        self._tasks = tasks
+        self._context = tasks.context
+        self._on_change = on_change
+        self.failures: dict[int, tuple[Failure, ...]] = {}
+        """The failed devices by node. An absent node's entry stays until the test after its return."""
+        self._names: Mapping[int, str] = {}
+        self._assigned: Set[int] = frozenset()
+        self._due: dict[int, float] = {}
+        self._requested: set[int] = set()
+        """The nodes whose devices an operator has just tested here, so that one more failure is enough."""
+        self._pause = TEST_DELAY
+        self._task: Task | None = None
+        self._timer: Alarm | None = None
+
+    def follow(self, names: Mapping[int, str], assigned: Set[int]) -> None:
+        """Take the other members, or none to stop testing, and those of them that this node would fence."""
+        if (names, assigned) != (self._names, self._assigned):
+            self._names, self._assigned = names, assigned
+            self._restart()
+
+    def make_due(self, requested: Set[int] = frozenset()) -> None:
+        """Test soon. The devices of the `requested` nodes are tested even if another node would fence them.
+        """
+        self._due.clear()
+        self._requested |= requested
+        self._restart()
+
+    def forget(self, nodes: Set[int]) -> None:
+        """Have the devices of these nodes tested as soon as they are members again."""
+        self._due = {nodeid: at for nodeid, at in self._due.items() if nodeid not in nodes}
+
+    def _restart(self) -> None:
+        if self._task is not None:
+            self._task.cancel(kills=True)
+        self._task = None
+        # Many devices accept only one session, so the two nodes that test regularly keep different times.
+        position = sum(nodeid < self._context.nodeid for nodeid in self._names)
+        self._pause = TEST_DELAY * (1 + min(position, 2))
+        self._schedule(self._pause)
+
+    def _schedule(self, pause: float) -> None:
+        nodes = self._names.keys() & {*self._assigned, *self.failures, *self._requested}
+        if self._timer is not None:
+            self._timer.cancel()
+        if nodes:
+            at, nodeid = min((self._due.get(one, -inf), one) for one in nodes)
+            delay = max(pause, at - self._context.now)
+            self._timer = self._context.call_later(delay, partial(self._start, nodeid))
+
+    def _start(self, nodeid: int) -> None:
+        target = Target(nodeid, self._names[nodeid])
+        try:
+            levels = Topology(self._context.map).levels(target)
+        except ValueError:  # only a change of cmap can cause this, and fencing reports it
+            levels = []
+        devices = list({one.name: one for level in levels for one in level if one.test_action}.values())
+        # A guard that is still connecting drops the command, and no result follows.
+        longest = sum(2 * (one.timeout + self._pause) for one in devices)
+        self._timer = self._context.call_later(longest + TEST_DELAY, self._restart)
+        self._task = Task(self._tasks, TEST_COMPONENT + target.name, self._test(target, devices))
+        self._task.resume()
+
+    def _test(self, target: Target, devices: list[Device]) -> Steps:
+        failed, found = {one.device for one in self.failures.get(target.nodeid, ())}, []
+        for device in devices:
+            problem, name = (yield from _ask(device)), one_line(device.name)
+            if problem and name not in failed and target.nodeid not in self._requested:
+                yield Sleep(self._pause)  # the device may have been busy
+                problem = yield from _ask(device)
+            if problem:
+                found.append(Failure(target.nodeid, name, one_line(problem)))
+        yield Notify(partial(self._on_tested, target, tuple(found)))
+
+    def _on_tested(self, target: Target, found: tuple[Failure, ...]) -> None:
+        log, (nodeid, name) = self._context.log, target
+        before = self.failures.pop(nodeid, ())
+        if found:
+            self.failures[nodeid] = found
+        for one in found:
+            if all(one.device != old.device for old in before):
+                text = f"The fence test for {name} failed: {one.problem}"
+                log(LOG_WARNING, f"{text}. Repair the device, and run: aisctl node fence-test {name}")
+        if before and not found:
+            log(LOG_NOTICE, f"The fence devices of {name} pass their test again")
+        self._requested.discard(nodeid)
+        self._due[nodeid] = self._context.now + (RETEST_INTERVAL if found else TEST_INTERVAL)
+        self._schedule(0.0)
+        if found != before:
+            self._on_change()
+
+
+def _ask(device: Device) -> Steps:
+    """Return what is wrong with the device of a member, or an empty string."""
+    result = yield from act(device, device.test_action)
+    if device.has_status and has_status(result, IS_OFF):
+        # A member may lack access to storage until it has unfenced itself.
+        return "" if device.unfences else f"{device.label} {REPORTS_RUNNING_NODE_OFF}"
+    return problem_of(device, result)

@@ -1,0 +1,92 @@
+"""The message of the fence monitor, and its encoding: a JSON array of the fields of a `Report`."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.base.service import AnomalyError
+from aisexec.services.base.typed_json import plain, typed
+
+SERVICE: Final = 26
+
+REPORT: Final = 0
+"""The function number of the only message."""
+
+FENCE_TEXT_MAX: Final = 300
+"""The most characters in the text of a failed test or of a fence action. A longer one is truncated."""
+
+FENCE_FAILURES_MAX: Final = 256
+"""The most failed tests that a node reports. The others are only logged."""
+
+FENCE_HISTORY_MAX: Final = 100
+"""The number of fence actions that the history keeps."""
+
+
+class Failure(NamedTuple):
+    """A device that has failed its test for one node."""
+
+    nodeid: int
+    device: str
+    problem: str
+
+
+class Action(NamedTuple):
+    """An attempt to fence a node, or an operator's confirmation that it is off."""
+
+    time: int
+    """Nanoseconds since 1970, by the clock of the node that has acted."""
+    nodeid: int
+    node: str
+    text: str
+
+
+class Departure(IntEnum):
+    """Why an absent node runs nothing. If several are known, the greatest is shown."""
+
+    LEFT = 1
+    CONFIRMED_OFF = 2
+    FENCED = 3
+
+
+class Report(NamedTuple):
+    """What a member tells the others. The first two fields replace those of its previous report."""
+
+    is_fencing: bool = False
+    failures: tuple[Failure, ...] = ()
+    departures: tuple[tuple[int, Departure], ...] = ()
+    actions: tuple[Action, ...] = ()
+    wants_tests: bool = False
+    """True if an operator has asked for a test of all devices."""
+
+
+def one_line(text: str) -> str:
+    """Return a text in the form that a report may carry."""
+    return "".join(one if one.isprintable() else " " for one in text[:FENCE_TEXT_MAX])
+
+
+def encode(report: Report) -> bytes:
+    """Return the executive message."""
+    import json  # imported late, because most clusters have no fencing
+
+    body = json.dumps(plain(report), separators=(",", ":")).encode()
+    return EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, REPORT), EXEC_HEADER.size + len(body))) + body
+
+
+def decode(data: bytes) -> Report:
+    """Return the report in a message. Raise AnomalyError if it is malformed."""
+    import json
+
+    try:
+        report: Report = typed(Report, json.loads(data[EXEC_HEADER.size :]))
+    except (TypeError, ValueError, OverflowError, RecursionError):
+        raise AnomalyError("malformed fence report") from None
+    texts = [text for one in (*report.failures, *report.actions) for text in one[-2:]]
+    if (
+        len(report.failures) > FENCE_FAILURES_MAX
+        or not all(text == one_line(text) for text in texts)
+        or not all(0 <= one.time < 2**63 and 0 <= one.nodeid < 2**32 for one in report.actions)
+    ):
+        raise AnomalyError("fence report with a value that is out of range")
+    return report
