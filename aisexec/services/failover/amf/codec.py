@@ -40,6 +40,7 @@ from aisexec.services.failover.amf.messages import (
     NodeIdle,
     NodeLeaving,
     NodeRunning,
+    NodeStopping,
     NotifyAgents,
     OrphansStopped,
     RecordStatus,
@@ -133,7 +134,7 @@ _HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2,
 _REPLICA_REPORT = 24
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
-_FITNESS, _TROUBLE, _KEEP = 16, 40, 48
+_FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
 # Flags of a hello, in `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -170,6 +171,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     Hello: lambda m: _Fields(Function.CONTINUE, _TRACKS_CONFLICTS, _HELLO, _hello_flags(m), m.ring),
     LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
     MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
+    NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, _STOPPING),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
@@ -253,8 +255,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
-    if op.detail == _MISMATCH_IDLE:
-        return MismatchIdle(op.number)
+    if op.detail in (_MISMATCH_IDLE, _STOPPING):
+        return (NodeStopping if op.detail == _STOPPING else MismatchIdle)(op.number)
     if op.detail == _FAILBACK_DUE:
         return FailbackDue(op.unit)
     return ReloadApplied() if op.detail == _RELOAD_APPLIED else Continue()

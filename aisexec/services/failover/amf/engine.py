@@ -58,6 +58,7 @@ from aisexec.services.failover.amf.messages import (
     NodeIdle,
     NodeLeaving,
     NodeRunning,
+    NodeStopping,
     NotifyAgents,
     OrphansStopped,
     ReleaseNode,
@@ -385,6 +386,8 @@ class Amf(Service):
         match message:
             case Hello():
                 self._supervisor.on_hello(sender, message)
+            case NodeStopping() if message.ring == self.status.ring_seq:
+                updates.set_node_stopping(self.table, sender)
             case DaemonRestarting():
                 self._ledger.fences.on_restart_announced(sender)
             case LeaseConfirmed():
@@ -553,7 +556,7 @@ class Amf(Service):
         may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
         awaited = table.present | table.mismatched if may_be_stale else set()
         self._handshake.start(awaited)
-        table.may_assign = False
+        table.may_assign, table.stopping = False, frozenset()
         self.local.host.notifier.on_membership(table.present)
         self._replicas.on_new_ring()
         updates.lift_retention(table)

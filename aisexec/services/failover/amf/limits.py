@@ -40,5 +40,8 @@ AGENT_ACTIONS_MAX: Final = 256
 STEPS_AT_ONCE_MAX: Final = 100
 """The most steps that a unit may take in a row before it must yield to the event loop."""
 
+HANDOVER_WAIT_MAX: Final = 30.0
+"""Seconds for which a service on a node that shuts down waits for its dependents on other nodes to stop."""
+
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""

@@ -92,6 +92,12 @@ class NodeIdle(NamedTuple):
     reason: str
 
 
+class NodeStopping(NamedTuple):
+    """The sender is shutting down, so its services are to move. Release 1.4.0 does not know this message."""
+
+    ring: int
+
+
 class NodeLeaving(NamedTuple):
     """The sender has stopped all its services and is shutting down."""
 
@@ -368,7 +374,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | ReplicaReport
-    | FitnessReport | ReleaseUnit | Keep
+    | FitnessReport | ReleaseUnit | Keep | NodeStopping
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

@@ -9,7 +9,12 @@ from __future__ import annotations
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import LOW_32_BITS, AdminState, LeaseConfirmed, Send
-from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, has_news, pack_admin_state
+from aisexec.services.failover.amf.table.admin_state import (
+    ADMIN_STATE_FILE,
+    has_news,
+    is_in_maintenance_by_file,
+    pack_admin_state,
+)
 from aisexec.totem.types import LOG_WARNING
 
 
@@ -23,6 +28,14 @@ class Maintenance:
         self._confirmed: tuple[LeaseConfirmed, int] | None = None
         """The latest confirmation that this node has sent, and its configuration digest at that time."""
         self._persisted: object = None
+        self.is_stored_as_on = False
+        """True if the state file has this node in maintenance. A new or merged table may not show it yet."""
+
+    def read(self) -> bool:
+        """Return True if this node is in maintenance once the state file is merged into the table."""
+        stored = self._context.machine.load(ADMIN_STATE_FILE)
+        self.is_stored_as_on = is_in_maintenance_by_file(self._status.table, stored, self._status.nodeid)
+        return self.is_stored_as_on
 
     def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
         return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
@@ -60,6 +73,7 @@ class Maintenance:
         if problem := machine.store(ADMIN_STATE_FILE, content):
             text = f"Cannot write {ADMIN_STATE_FILE}: {problem}; locks and maintenance are not saved here"
             self._context.log(LOG_WARNING, text)
+        self.read()
 
     def persist_if_changed(self) -> None:
         """Update the state file if the table has changed, unless the table has yet to get the file's news."""

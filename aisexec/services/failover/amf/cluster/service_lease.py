@@ -122,6 +122,7 @@ class ServiceLease:
             context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
         else:
             context.machine.programs.lease(context.now)
+            self._local.give_up()  # the guard says nothing if it is between a stop and a restart
 
     def _update_limit(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""

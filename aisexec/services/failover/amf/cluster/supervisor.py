@@ -10,6 +10,7 @@ from aisexec.services.base.programs import Clean, Resumed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
+from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
@@ -29,7 +30,6 @@ from aisexec.services.failover.amf.messages import (
     Send,
 )
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE, is_in_maintenance_by_file
 from aisexec.services.fencing.unfencing import LocalServices
 from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
@@ -65,6 +65,7 @@ class Supervisor:
         self._on_change = on_change
         self._are_all_units_due = False
         self.holdings = Holdings(status, send, local)
+        self._handover = Handover(status, send, local, self.recheck)
         self.maintenance = Maintenance(context, status, send)
         self.mismatch = ConfigMismatch(status, send, takeover)
         self.barrier = ReloadBarrier(status, send, local, self.recheck)
@@ -97,8 +98,8 @@ class Supervisor:
         if may_follow:
             self.readoption.finish()
         is_readopting = status.has_units and not self._must_report_idle and self.readoption.is_pending
-        before, host.unfencing_problem = host.mode, self._unfencing.problem
-        if not (is_ready or is_readopting) or status.is_leaving or not status.participates:
+        before, host.unfencing_problem = (host.mode, host.is_supervising), self._unfencing.problem
+        if not (is_ready or is_readopting) or not status.participates:
             host.mode = Mode.STOP
         elif self._unfencing.is_pending:
             host.mode = Mode.HOLD
@@ -106,8 +107,13 @@ class Supervisor:
             host.mode = Mode.RUN
         else:
             host.mode = Mode.HOLD
+        self._handover.update(host.mode)
+        if status.is_leaving and not self._handover.is_running:
+            host.mode = Mode.STOP
+        is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
+        host.is_supervising = host.mode is Mode.HOLD and not is_barred
         released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
-        return released or host.mode is not before
+        return released or (host.mode, host.is_supervising) != before
 
     def recheck(self) -> None:
         """Have the next `settle` re-evaluate all local units."""
@@ -170,18 +176,13 @@ class Supervisor:
 
     def on_start(self) -> None:
         """Keep this node's maintenance, so that a restart of the daemon changes no charter."""
-        self._takeover.wants_unleased = self._is_in_maintenance_by_file
+        self._takeover.wants_unleased = self.maintenance.read()
 
     def _report_holdings(self) -> None:
         status = self._status
         is_due = status.synchronised and status.all_report and self._takeover.claim is Claim.OWN
         if is_due and status.participates and not self.service_lease.pause_recovery.is_waiting:
             self.holdings.report(is_void=self._must_report_idle)
-
-    @property
-    def _is_in_maintenance_by_file(self) -> bool:
-        stored = self._context.machine.load(ADMIN_STATE_FILE)
-        return is_in_maintenance_by_file(self._status.table, stored, self._status.nodeid)
 
     def void_assignments(self, reason: str) -> None:
         """Make this node stop everything and then report that it is idle, for the given reason."""
@@ -212,7 +213,7 @@ class Supervisor:
         status = self._status
         if not status.is_guard_ready or self._is_idle() or self._must_report_idle:
             return
-        if not (status.table.is_in_maintenance(status.nodeid) or self._is_in_maintenance_by_file):
+        if not (status.table.is_in_maintenance(status.nodeid) or self.maintenance.read()):
             self.void_assignments("the node has no access to fenced storage")
             self.recheck()
 
@@ -255,7 +256,8 @@ class Supervisor:
                     self._report_in_ring = status.ring_seq
                     self._send(NodeLeaving(status.ring_seq, self._idle_reason))
             return
-        is_due = self._must_report_idle or status.is_leaving or (status.has_units and not status.is_ready)
+        has_to_leave = status.is_leaving and not self._handover.is_running
+        is_due = self._must_report_idle or has_to_leave or (status.has_units and not status.is_ready)
         is_delayed = self._report_delay is not None and self._report_delay.pending
         if is_delayed or self._is_reporting or self._left_in_ring == status.ring_seq:
             return
@@ -298,6 +300,7 @@ class Supervisor:
         """Allow the report in flight to be repeated: it carries the old digest, so all nodes will drop it."""
         self._report_in_ring = None
         self.holdings.on_new_table()
+        self._handover.end()
 
     def on_table_adopted(self) -> None:
         """Start re-adopting the services that run here, which the table received in a merge may lack."""
@@ -351,6 +354,8 @@ class Supervisor:
         # The other nodes need `NodeLeaving` even from an idle node, or they would wait for it and fence it.
         is_awaited = self._takeover.ledger.has_provider
         counted_on = status.is_ready or self._local.is_busy or (is_awaited and self._local.is_known)
+        if not status.is_leaving:
+            self._handover.begin()
         status.advance(LifecycleEvent.STOP_WHILE_COUNTED_ON if counted_on else LifecycleEvent.STOP_WHILE_IDLE)
         self.recheck()
         return counted_on or is_awaited
@@ -360,7 +365,7 @@ class Supervisor:
         machine, takeover = self._context.machine, self._takeover
         if self._local.runs_dlm:
             return False  # dlm_controld would exit with its lockspaces, and the node would have to be fenced
-        if self._is_in_maintenance_by_file:
+        if self.maintenance.read():
             return True  # the guard knows whether a lease applies
         if self._context.map.text(SELF_FENCE_KEY) == "yes":
             return False  # nothing would feed the watchdog

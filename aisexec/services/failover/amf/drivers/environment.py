@@ -23,7 +23,7 @@ class Mode(Enum):
     STOP = auto()
     """Everything on this node must stop, because the other nodes assume that nothing runs here."""
     HOLD = auto()
-    """Nothing is started or stopped, because the other nodes may not have the same table."""
+    """Units ignore their assignments, because the other nodes may not have the same table."""
     RUN = auto()
     """Units follow their assignments."""
 
@@ -40,6 +40,8 @@ class Host:
     registry: Registry
     notifier: AgentNotifier
     mode: Mode = Mode.STOP
+    is_supervising: bool = False
+    """True if units look after what they hold even in mode HOLD. The guard enforces the lease on that."""
     recorded_primaries: set[int] = field(default_factory=set)
     """The groups for which enough disks record this node as the primary, so that it may be promoted."""
     unfencing_problem: str = ""

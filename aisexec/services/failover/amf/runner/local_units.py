@@ -147,7 +147,7 @@ class LocalUnits:
         return all(
             is_named(unit)
             for unit in self.neighbours.units.values()
-            if unit.is_busy or (strays and any(one.name in strays for one in unit.config.components))
+            if unit.is_busy or unit.held or (strays and any(c.name in strays for c in unit.config.components))
         )
 
     @property
@@ -173,7 +173,7 @@ class LocalUnits:
         """True if anything runs, or may run, on this node."""
         if self._orphans or self.strays.may_exist:
             return True
-        return any(runner.unit.is_busy for runner in (*self.runners.values(), *self._removed))
+        return any(one.unit.is_busy or one.unit.held for one in (*self.runners.values(), *self._removed))
 
     @property
     def runs_dlm(self) -> bool:
@@ -234,6 +234,12 @@ class LocalUnits:
         for unit in units:
             if unit in self.runners:
                 self.runners[unit].restart()
+
+    def give_up(self) -> None:
+        """Restart nothing in place any more, because the lease has ended."""
+        for unit in self.neighbours.units.values():
+            unit.give_up()
+        self._on_changed()
 
     def resend_reports(self) -> None:
         """Repeat the reports that other nodes may have missed in a merge or reload."""

@@ -67,6 +67,7 @@ class UnitRunner:
         if self._is_executing:
             return
         unit, starting = self.unit, self.unit.starting
+        unit.update_held()
         if starting and unit.mode is not Mode.HOLD and not unit.may_continue_start(starting):
             self._resume(None, StartCancelled())
         elif not self._waiter.awaited:
@@ -97,8 +98,9 @@ class UnitRunner:
     def _next_step(self) -> Steps | None:
         """Return the most urgent step, or None if there is nothing to do. Stops come before starts."""
         unit, steps, faults, mode = self.unit, self._steps, self._env.faults, self.unit.mode
-        if mode is Mode.HOLD:
-            return None
+        unit.update_held()
+        if mode is Mode.HOLD and not unit.restarts_in_place:
+            return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN
         if unit.components != unit.config.components:
             unit.take_over_checks()
@@ -107,6 +109,7 @@ class UnitRunner:
             if unit.has_controlled_running:
                 return steps.restart() if by_operator else steps.stop_all()
             unit.components = unit.config.components
+            unit.held.clear()
             faults.clear()
         if faults:
             return steps.recover(next(faults[one.name] for one in unit.components if one.name in faults))
@@ -196,6 +199,7 @@ class UnitRunner:
     def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
         """Adopt this unit's components that the guard kept running during a daemon restart."""
         unit = self.unit
+        unit.is_available = True  # its dependents keep running while it is re-adopted
         for component in unit.components:
             if component.name not in held:
                 continue
@@ -207,6 +211,7 @@ class UnitRunner:
                 self._env.exit_requests[component.name] = number
                 self._env.host.dispatcher.register(self._waiter, number)
                 unit.to_readopt.append(component)
+                unit.hold(component)
             else:
                 unit.outdated.add(component.name)
                 if key.endswith(PROMOTED_SUFFIX):

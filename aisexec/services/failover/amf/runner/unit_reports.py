@@ -117,7 +117,8 @@ class UnitReporter:
         """Report the presence state and confirm all assignments. Called when the unit has no step left."""
         unit, config = self._unit, self._unit.config
         floating = not config.nodeid
-        if unit.mode is not Mode.RUN or (floating and not unit.running):
+        follows_table = unit.mode is Mode.RUN
+        if not (follows_table or unit.restarts_in_place) or (floating and not unit.running):
             return
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
         known = self._presence or self._env.host.table.units[config.number].presence
@@ -126,7 +127,8 @@ class UnitReporter:
         reports_presence = config.is_sa_aware or known in (Presence.RESTARTING, Presence.TERMINATION_FAILED)
         if reports_presence and not floating and presence is not known:
             self.send_presence(presence)
-        self.confirm_assignments(only_stops=unit.is_held_up)
+        if follows_table:
+            self.confirm_assignments(only_stops=unit.is_held_up)
 
     def confirm_assignments(self, *, only_stops: bool) -> None:
         """Confirm pending assignments. With `only_stops`, confirm only those whose work has stopped.

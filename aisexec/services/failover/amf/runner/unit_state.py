@@ -66,6 +66,12 @@ class LocalUnit:
         """The components as configured when they were started. A reload may have changed `config` since."""
         self.running: set[str] = set()
         """The names of the components that run or may run."""
+        self.held: set[str] = set()
+        """The names of the components that may be restarted without a term, whether or not they run now.
+
+        Invariant: a term has had them started, and this node has neither released them nor lost its lease.
+        The node's reports count them as running, so no other node starts them during a restart.
+        """
         self.removed_with: list[LocalUnit] | None = None
         """All units removed by the reload that removed this one, or None if it is still configured."""
         self.csis = CsiAssignments(env, self.add_fault)
@@ -86,6 +92,7 @@ class LocalUnit:
     def reset(self) -> None:
         """Return to the state in which nothing runs."""
         self.running.clear()
+        self.held.clear()
         self.checks.clear()
         self.env.faults.clear()
         self.agent.promoted = ""
@@ -189,6 +196,49 @@ class LocalUnit:
             return Mode.HOLD
         return self.env.host.mode
 
+    # What the unit holds.
+
+    def hold(self, component: Component) -> None:
+        """Note that a term has had a component started.
+
+        The roles of replicas and of SA-aware components come from the table, so their recovery needs a term.
+        """
+        if self.replica is None and not self.config.is_sa_aware:
+            self.held.add(component.name)
+
+    def update_held(self) -> None:
+        """Stop holding what the unit may be about to release, or cannot restart. This precedes each step."""
+        if not self.held:
+            return
+        if self.mode is not Mode.HOLD:
+            assigned = filter(self._is_assigned, self.components) if self.mode is Mode.RUN else ()
+            self.held &= {one.name for one in assigned}
+        elif not self.restarts_in_place:
+            self.held &= self.running
+
+    def give_up(self) -> None:
+        """Hold nothing any more. The local units that run `after` this one cannot do without it."""
+        self.held.clear()
+        for other in self.dependents:
+            if other.held:
+                other.give_up()
+
+    @property
+    def is_supervised(self) -> bool:
+        """True if the unit's components are checked although its mode is HOLD."""
+        is_barred = self.is_in_maintenance or self.config.name in self.neighbours.new
+        return self.env.host.is_supervising and not is_barred
+
+    @property
+    def restarts_in_place(self) -> bool:
+        """True if the unit recovers from faults although its mode is HOLD."""
+        if not (self.held and self.mode is Mode.HOLD and self.is_supervised):
+            return False
+        if self.outdated or self.components != self.config.components:
+            return False
+        table = self.env.host.table
+        return not any(table.conflicts(instance, self.config.number) for instance in self.assignments)
+
     # What runs.
 
     @property
@@ -250,7 +300,7 @@ class LocalUnit:
         """The unit's entry for a `NodeRunning` message, or None if the unit is doing no work."""
         by_csis = self.config.is_sa_aware and not self.outdated
         has_active_step = bool(self._active_steps) or self.takes_over_stray
-        if not self.is_busy or (by_csis and not (self.csis.has_any or has_active_step)):
+        if not (self.is_busy or self.held) or (by_csis and not (self.csis.has_any or has_active_step)):
             return None
         is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
         active = self.csis.may_be_active if by_csis else self.replica is None or is_promoted
@@ -259,9 +309,9 @@ class LocalUnit:
 
     @property
     def _active_steps(self) -> list[Component]:
-        """The running components that only an active unit has, whatever its replica or its clients do."""
-        running = (one for one in self.components if one.name in self.running and self.controls(one))
-        return [one for one in running if not (one.aware or one.standby)]
+        """The running or held components that only an active unit has, whatever its replica or clients do."""
+        present = (one for one in self.components if one.name in self.running or one.name in self.held)
+        return [one for one in present if self.controls(one) and not (one.aware or one.standby)]
 
     @property
     def lacks_proof(self) -> bool:
@@ -287,13 +337,17 @@ class LocalUnit:
 
     def should_run(self, component: Component) -> bool:
         """Return True if AMF should have this component running now."""
-        table = self.env.host.table
+        if self.restarts_in_place:
+            return component.name in self.held and not self.lacks_dependency
         if self.mode is not Mode.RUN or not self.controls(component):
             return False
         if component.aware:
-            return table.should_instantiate(self.config)
-        if self.lacks_dependency:
-            return False
+            return self.env.host.table.should_instantiate(self.config)
+        return not self.lacks_dependency and self._is_assigned(component)
+
+    def _is_assigned(self, component: Component) -> bool:
+        """Return True if an assignment calls for a component that is not SA-aware."""
+        table = self.env.host.table
         roles: tuple[HaState, ...] = (ACTIVE,)
         if component.standby:
             roles = _STANDBY_KEEPS_RUNNING if component.name in self.running else csi_assignments.FIRST_ROLES
@@ -412,10 +466,14 @@ class LocalUnit:
 
     @property
     def lacks_dependency(self) -> bool:
-        """True if this unit runs `after` a local unit that is assigned ACTIVE but is not available yet."""
+        """True if this unit runs `after` a local unit that is to be active but is not available yet."""
         needs = self.group.needs
         needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
-        return bool(needs) and any(other.is_assigned_active and not other.is_available for other in needed)
+        return bool(needs) and any(other._is_to_be_active and not other.is_available for other in needed)
+
+    @property
+    def _is_to_be_active(self) -> bool:
+        return self.is_assigned_active or (self.restarts_in_place and bool(self._active_steps))
 
     def is_any_proxied_running(self, names: Container[str]) -> bool:
         """Return True if any of the named components is running on this node under a proxy's control."""

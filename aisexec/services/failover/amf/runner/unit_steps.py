@@ -84,6 +84,7 @@ class UnitSteps:
         unit.enter(Activity.STARTING, component)
         self._reporter.start_slow_step_timer()
         unit.running.add(name)
+        unit.hold(component)
         driver = unit.drivers[component.kind]
         unit.takes_over_stray = unit.neighbours.strays.forget(name)
         try:
@@ -229,6 +230,7 @@ class UnitSteps:
             yield from self.stop_all()
         finally:
             unit.stopping_for = ""
+        unit.give_up()
         unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
         if not unit.auto_repair:
             unit.retry_delay = unit.escalation.next_retry_delay(self._now)

@@ -45,6 +45,8 @@ class Table:
     """The ring members that have the agreed amf.conf."""
     mismatched: frozenset[int] = frozenset()
     """The ring members that have a different amf.conf."""
+    stopping: frozenset[int] = frozenset()
+    """The members that are shutting down, and so get no work. A new ring or a reload empties the set."""
     may_assign: bool = False
     """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
     retained: frozenset[int] | None = None
@@ -199,6 +201,8 @@ class Table:
             yield f"node {unit.node} has a different amf.conf"
         elif unit.nodeid not in self.present:
             yield f"node {unit.node} is not a member"
+        elif unit.nodeid in self.stopping:
+            yield f"node {unit.node} is shutting down"
         elif node is None or not node.ready:
             yield f"node {unit.node} has not reported its state yet"
         elif node.fault:

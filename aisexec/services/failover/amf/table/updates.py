@@ -143,6 +143,12 @@ def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
     table.mark_group(table.cluster.instances[instance].group)
 
 
+def set_node_stopping(table: Table, nodeid: int) -> None:
+    """Take a member's work away as a lock of the node would, but only for this ring."""
+    table.stopping |= {nodeid}
+    table.mark_all_groups()
+
+
 def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
     """Mark a node as failed, so that it gets no assignments. An empty `reason` clears the mark."""
     if nodeid in table.nodes:

@@ -40,6 +40,7 @@ from aisexec.services.failover.amf.messages import (
     NodeIdle,
     NodeLeaving,
     NodeRunning,
+    NodeStopping,
     NotifyAgents,
     OrphansStopped,
     RecordStatus,
@@ -177,14 +178,15 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 
 def test_every_message_type_has_a_released_encoding():
-    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage)) - {Keep}
+    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage)) - {Keep, NodeStopping}
 
 
-def test_keep_is_sent_under_a_function_that_the_previous_release_knows():
-    data = encode(Keep(8, (0, 3)), TIME, DIGEST)
+@pytest.mark.parametrize("message", [Keep(8, (0, 3)), NodeStopping(8)])
+def test_new_message_is_sent_under_a_function_that_the_previous_release_knows(message):
+    data = encode(message, TIME, DIGEST)
     assert AMF_OP.unpack(data).header.id & 0xFFFF == Function.CONTINUE
     decoded = decode(Function.CONTINUE, data)
-    assert (type(decoded), decoded) == (Keep, Keep(8, (0, 3)))
+    assert (type(decoded), decoded) == (type(message), message)
 
 
 @pytest.mark.parametrize("function", [Function.PRESENCE, Function.ADMIN])

@@ -1,0 +1,65 @@
+"""The first part of a shutdown, in which the scheduler moves each service away as for `aisctl node standby`.
+
+That needs the cluster. As soon as it cannot go on, the node stops what is left by itself, and `NodeLeaving`
+releases all of that at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
+from aisexec.services.failover.amf.messages import NodeStopping, Send
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.table.records import Phase
+
+
+class Handover:
+    """Decides for how long a node that shuts down follows its assignments. Calls `on_overdue` to be asked."""
+
+    def __init__(
+        self, status: NodeStatus, send: Send, local: LocalUnits, on_overdue: Callable[[], None]
+    ) -> None:
+        self._status = status
+        self._send = send
+        self._local = local
+        self._on_overdue = on_overdue
+        self._patience: Alarm | None = None
+        """Set for the whole handover, and pending for HANDOVER_WAIT_MAX."""
+
+    @property
+    def is_running(self) -> bool:
+        """True while the scheduler moves this node's services."""
+        return self._patience is not None
+
+    def begin(self) -> None:
+        """Ask the cluster to move this node's services, if every member can apply that request."""
+        status, host = self._status, self._local.host
+        if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
+            self._patience = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
+            self._send(NodeStopping(status.ring_seq))
+
+    def update(self, mode: Mode) -> None:
+        """End the handover if it is complete or stuck. `mode` is what the node would do if it stayed."""
+        if self._patience is None:
+            return
+        units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
+        is_overdue = not self._patience.pending and any(unit.is_assigned_active for unit in units)
+        is_complete = not any(unit.assignments for unit in units)
+        if is_complete or is_overdue or mode is not Mode.RUN or not self._can_proceed:
+            self.end()
+
+    def end(self) -> None:
+        """End the handover for good, because units that have stopped meanwhile must not start again."""
+        if self._patience is not None:
+            self._patience.cancel()
+        self._patience = None
+
+    @property
+    def _can_proceed(self) -> bool:
+        table = self._status.table
+        is_frozen = table.is_in_maintenance(self._status.nodeid) or bool(self._local.neighbours.new)
+        return table.phase is Phase.WORKING and not is_frozen

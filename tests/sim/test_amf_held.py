@@ -1,0 +1,221 @@
+"""A node looks after the services that it holds, with or without quorum, and hands them over one by one."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.icmap import text
+from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
+from aisexec.services.ledger.engine import Ledger
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
+from tests.harness.failover import Failover
+
+pytestmark = pytest.mark.tier("ci")
+
+TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
+FENCE = {"amf.fence": text("/bin/off"), "amf.fence_failed_stop": text("no")}
+"""A slow stop is simulated as one that fails for a while, which must not get its node fenced."""
+WEB = "service web {\n run = /usr/sbin/nginx\n check = /bin/check\n every = 1s\n address = 192.0.2.10/24\n}\n"
+SLOW = "service slow {\n run = /bin/slow\n stop = 40s\n}\n"
+DB = "service db {\n agent = ocf:heartbeat:pgsql\n standby = all\n}\n"
+
+
+def pair(conf=WEB, keys=FENCE):
+    cluster = Failover(conf, 2, keys, quorum=TWO).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(3)
+    return cluster
+
+
+def without_quorum(cluster):
+    """Let alpha fence its peer, and forget that in a crash of its daemon."""
+    cluster.node("beta").power_off()
+    cluster.pass_time(10)
+    cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(10)
+    assert not cluster.health().quorate
+    return cluster
+
+
+def events(cluster, since, *kinds):
+    """Return what has happened to components, as (event, service, step, node id)."""
+    found = (one for one in cluster.history.records[since:] if isinstance(one, Notified))
+    names = ((one, one.content[0]) for one in found if one.event in kinds)
+    return [
+        (one.event, name.rpartition("=")[2], name.partition(",")[0].partition("=")[2], one.incarnation[0])
+        for one, name in names
+    ]
+
+
+@pytest.mark.tier("test")
+def test_survivor_without_quorum_restarts_a_service_that_crashes():
+    cluster = without_quorum(pair())
+    since = len(cluster.history.records)
+    cluster.node("alpha").guard.kill("web", "program")
+    assert cluster.runs("web", "alpha", within=0.5)
+    cluster.node("beta").start()
+    cluster.pass_time(10)
+    assert cluster.running("web") == cluster.running("web", "address") == ["alpha"]
+    assert events(cluster, since, "runs").count(("runs", "web", "program", 1)) == 1
+
+
+def test_survivor_without_quorum_checks_its_services():
+    cluster = without_quorum(pair())
+    since = len(cluster.history.records)
+    cluster.node("alpha").guard.inject("ill", "web", 1.5)
+    cluster.pass_time(10)
+    assert ("runs", "web", "program", 1) in events(cluster, since, "runs")
+    assert cluster.running("web") == ["alpha"]
+
+
+def test_service_that_dies_while_the_daemon_is_down_is_restarted():
+    cluster = without_quorum(pair())
+    cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(0.1)
+    cluster.node("alpha").guard.kill("web", "program")
+    assert cluster.runs("web", "alpha", within=2.0)
+
+
+def test_service_is_restarted_while_its_node_waits_for_a_fence():
+    cluster = pair()
+    cluster.fence_devices.fails = True
+    cluster.node("beta").power_off()
+    for pause in (1.1, 1.1, 60, 0.1):  # before, during and after the membership change
+        cluster.node("alpha").guard.kill("web", "program")
+        assert cluster.runs("web", "alpha", within=1.5)
+        cluster.pass_time(pause)
+
+
+def test_restart_limits_apply_without_quorum():
+    cluster = without_quorum(pair())
+    cluster.node("alpha").guard.inject("fail", "web", 30)
+    cluster.node("alpha").guard.kill("web", "program")
+    cluster.pass_time(20)
+    assert not cluster.running("web", "address")
+    since = len(cluster.history.records)
+    cluster.pass_time(60)
+    assert not events(cluster, since, "runs"), "the node has released the service"
+    assert cluster.order(Operation.GONE, "beta") == "OK"
+    assert cluster.runs("web", "alpha")
+
+
+@pytest.mark.parametrize("crashes", [False, True])
+def test_cut_off_node_restarts_a_service_only_until_its_lease_ends(crashes):
+    cluster = Failover(WEB, 3).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    cluster.partition([1], [2, 3])
+    if crashes:
+        cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(2.3)
+    cluster.node("alpha").guard.kill("web", "program")
+    assert cluster.runs("web", "alpha", within=0.2)
+    assert cluster.runs("web", "beta")
+    assert not cluster.wait(lambda: cluster.running("web") != ["beta"], 20.0)
+
+
+def test_nothing_is_restarted_in_maintenance_although_the_new_table_lacks_it():
+    cluster = pair()
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    cluster.node("beta").power_off()
+    cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(0.1)
+    cluster.node("alpha").guard.kill("web", "program")
+    assert not cluster.runs("web", "alpha", within=20.0)
+
+
+def test_dependent_service_is_restarted_in_order_without_quorum():
+    files = "service files {\n mount = /dev/disk /srv\n run = /bin/files\n}\n"
+    cluster = without_quorum(pair(files + WEB.replace("}", " with = files\n after = files\n}")))
+    since = len(cluster.history.records)
+    for _ in range(10):
+        if ("ended", "files", "mount", 1) not in events(cluster, since, "ended"):
+            cluster.node("alpha").guard.kill("files", "program")
+            cluster.pass_time(1.5)
+    seen = [one[:3] for one in events(cluster, since, "runs", "ended")]
+    assert seen.index(("ended", "web", "program")) < seen.index(("ended", "files", "mount"))
+    assert seen[-1][:2] == ("runs", "web")
+    assert cluster.running("web") == cluster.running("files") == ["alpha"]
+
+
+def test_primary_is_not_promoted_again_without_a_term():
+    cluster = without_quorum(pair(WEB + DB))
+    assert events(cluster, 0, "promoted")[-1] == ("promoted", "db", "pgsql", 1)
+    since = len(cluster.history.records)
+    cluster.node("alpha").guard.kill("db")
+    cluster.pass_time(60)
+    assert not events(cluster, since, "runs", "promoted")
+    assert cluster.order(Operation.GONE, "beta") == "OK"
+    assert cluster.wait(lambda: events(cluster, since, "promoted"), 30.0)
+
+
+# Shutdown.
+
+
+def shut_down(cluster, seconds):
+    """Shut alpha down. Its service `slow` needs that many seconds to stop."""
+    node = cluster.node("alpha")
+    node.programs_end_timeout = None
+    node.guard.inject("stuck", "slow", seconds)
+    node.leave()
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_shutdown_hands_over_each_service_when_it_has_stopped(nodes):
+    cluster = pair(WEB + SLOW) if nodes == 2 else Failover(WEB + SLOW, 3).start()
+    assert cluster.runs("slow", "alpha")
+    shut_down(cluster, 25)
+    assert cluster.runs("web", "beta", within=0.5)
+    assert not cluster.wait(lambda: cluster.running("slow") != ["alpha"], 24.0)
+    assert cluster.runs("slow", "beta", within=7.0)
+    cluster.pass_time(10)
+    assert not cluster.fence_devices.switched
+    cluster.node("alpha").start()
+    cluster.pass_time(10)
+    assert cluster.order(Operation.SI_SWAP, "web", "alpha") == "OK", "the node is not on standby"
+    assert cluster.runs("web", "alpha")
+
+
+def test_shutdown_hands_over_a_primary():
+    cluster = pair(WEB + SLOW + DB)
+    cluster.order(Operation.SI_SWAP, "db", "alpha")
+    cluster.pass_time(1)
+    since = len(cluster.history.records)
+    shut_down(cluster, 25)
+    cluster.pass_time(2)
+    assert events(cluster, since, "promoted", "demoted") == [
+        ("demoted", "db", "pgsql", 1),
+        ("promoted", "db", "pgsql", 2),
+    ]
+
+
+def test_shutdown_finishes_alone_if_the_ring_changes():
+    cluster = Failover(WEB + SLOW, 3).start()
+    assert cluster.runs("slow", "alpha")
+    shut_down(cluster, 15)
+    assert cluster.runs("web", "beta", within=0.5)
+    since = len(cluster.history.records)
+    cluster.node("gamma").guard.restart("kill")
+    assert cluster.runs("slow", "beta", within=25.0)
+    assert events(cluster, since, "runs") == [("runs", "slow", "program", 2)]
+
+
+def test_shutdown_does_not_wait_for_ever_for_a_dependent_on_another_node():
+    shop = "service shop {\n run = /bin/shop\n after = web\n nodes = beta\n}\n"
+    cluster = pair(WEB + shop)
+    cluster.node("beta").guard.inject("stuck", "shop", 1000)
+    shut_down(cluster, 0)
+    assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], HANDOVER_WAIT_MAX - 1)
+    assert cluster.runs("web", "beta", within=2.0)
+
+
+def test_shutdown_sends_no_new_message_to_a_member_of_release_140(monkeypatch):
+    monkeypatch.setattr(Ledger, "all_report", lambda self, members: False)
+    cluster = pair(WEB + SLOW)
+    shut_down(cluster, 10)
+    assert not cluster.runs("web", "beta", within=9.0)
+    assert not cluster.engine("beta").table.stopping
+    assert cluster.runs("web", "beta", within=7.0)
