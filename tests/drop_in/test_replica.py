@@ -252,7 +252,7 @@ def test_hung_primary_is_replaced_without_waiting_for_demote_or_stop(directory: 
     """The outage is only printed, because a busy machine stretches it. Its waits are bounded instead."""
     waits = re.findall(r"(?:every = |check_timeout = |stop_escalate=|--timeout=)(\d+)", PAGE.read_text())
     assert len(waits) == 4
-    assert sum(map(int, waits)) <= 30, "that leaves 15 of the page's 45 seconds for the agent's actions"
+    assert sum(map(int, waits)) <= 25, "that leaves 20 of the page's 45 seconds for the agent's actions"
     env = Pair(directory)
     with env.cluster:
         primary, replica = env.start()
