@@ -185,6 +185,7 @@ def _serve(
     machine.has_earlier_guard = programs.left_behind
     if active.loaded.amf is not None or machine.has_earlier_guard:
         programs.begin()
+    machine.handed_over = programs.handed_over
     journal = JournalWriter(state_dir)
     machine.read_journal = journal.read
     notifier = Notifier()

@@ -445,10 +445,13 @@ class Guard:
             self._stop(Stop(0, component, self._record.cleanup_timeout(component)))
 
     def on_executive_connected(self) -> None:
-        """Send the inventory to a new executive. During `stop_all` it gets Clean afterwards instead."""
+        """Send the inventory to a new executive. During and after `stop_all` it gets Clean instead."""
         self._has_executive = True
-        for report in self._inventory.report(self._with_processes()) if self._stopping is None else ():
-            self._send(report)
+        if self._clean_acknowledged:
+            for report in self._inventory.report(self._with_processes()):
+                self._send(report)
+        elif self._stopping is None:  # it has stayed for a handover, and its last stop may have failed
+            self.stop_all("the daemon has exited")
 
     def _with_processes(self) -> set[str]:
         return {*self._record.cleanups, *(job.component for job in self._reaper.jobs)}

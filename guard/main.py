@@ -5,7 +5,7 @@ reconnects. The guard's parent is a subreaper that only waits. If the guard is k
 descendants and kills them.
 
 The arguments are the descriptor of a stream socket to the executive, the name of the node on this machine,
-and the path of the record file under /run.
+the path of the record file under /run, and the executive's release.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ from aisexec_guard.child import adopt_orphans, reset_scheduling, set_parent_deat
 from aisexec_guard.executives import Executives
 from aisexec_guard.groups import Groups
 from aisexec_guard.guard import Guard
+from aisexec_guard.handover import Handover
 from aisexec_guard.loop import Loop
 from aisexec_guard.processes import kill_descendants, send_signal
-from aisexec_guard.protocol import Notice
+from aisexec_guard.protocol import Notice, Request
 from aisexec_guard.record import Record
 from aisexec_guard.signals import catch_signals
 
@@ -38,8 +39,9 @@ POLL_INTERVAL: Final = 1.0
 
 
 def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
-    """Run the guard until it is told to stop, or has neither an executive nor running components."""
-    descriptor, name, path = arguments
+    """Run the guard until it is told to stop, or has no executive and nothing to keep for one."""
+    descriptor, name, path = arguments[:3]
+    release = "".join(arguments[3:4])  # a daemon of 1.4.0 that still runs after an upgrade gives none
     with suppress(OSError):
         Path("/proc/self/comm").write_text(PROCESS_NAME)
     for each in os.listdir("/proc/self/fd"):
@@ -57,13 +59,17 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     record.groups = groups.place
 
     finished: list[bool] = []
-    executives = Executives(
-        loop,
-        Path(path),
-        lambda request: guard.handle(request),
-        lambda: guard.on_executive_connected(),
-        lambda: guard.on_executive_disconnected(),
-    )
+
+    def handle(request: Request) -> None:
+        if not handover.handle(request, is_busy=guard.is_busy):
+            guard.handle(request)
+
+    def on_connected() -> None:
+        handover.on_executive_connected()
+        guard.on_executive_connected()
+
+    executives = Executives(loop, Path(path), handle, on_connected, lambda: guard.on_executive_disconnected())
+    handover = Handover(release, executives.send)
     guard = Guard(loop, groups, record, executives.send)
     executives.attach(socket.socket(fileno=int(descriptor)))
 
@@ -89,7 +95,7 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
 
     check_for_successor()
     guard.stop_all("the guard has started")
-    while not finished and (executives.is_connected or guard.is_busy):
+    while not finished and (executives.is_connected or guard.is_busy or handover.is_waiting):
         loop.run_once()
     executives.close()
     groups.remove()

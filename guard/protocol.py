@@ -23,6 +23,8 @@ NOT_UNDERSTOOD: Final = "does not understand the executive"
 """Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
 DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
 """The variable that tells an OCF agent how many milliseconds its action may take."""
+HANDOVER_TIMEOUT: Final = 30.0
+"""The seconds for which HandOver is kept. After that, an operator may take the node for being off."""
 VERSION: Final = 1
 """The protocol version. Increase it when a new executive cannot work with an older guard: the executive then
 starts its own guard, and the older one stops everything.
@@ -195,13 +197,23 @@ class Heard(NamedTuple):
     """Acknowledge Clean. The guard has dropped earlier unanswered requests and will not reply to them."""
 
 
+class HandOver(NamedTuple):
+    """Keep this text for the next executive. It is an executive's last request, and there is no reply."""
+
+    text: str
+
+
+class Recall(NamedTuple):
+    """Ask for the text of HandOver. It is a reconnected executive's first request. The reply is Recalled."""
+
+
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, AllowPause, Heard, WatchLink,
+    Lease, AllowPause, Heard, WatchLink, HandOver, Recall,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
-    | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink
+    | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall
 )  # fmt: skip
 
 
@@ -320,6 +332,17 @@ class AllHeld(NamedTuple):
     """The guard's protocol version."""
 
 
+class Recalled(NamedTuple):
+    """The reply to Recall. A guard of release 1.4.0 sends a Notice instead."""
+
+    text: str
+    """What the previous executive has handed over, or empty."""
+    release: str
+    """The release of the executive that has started the guard."""
+    is_busy: bool
+    """False if the guard runs and stops nothing, so that a new one can replace it."""
+
+
 class Alive(NamedTuple):
     """The reply to Lease. The guard also sends it regularly while it stops everything."""
 
@@ -332,9 +355,9 @@ class Notice(NamedTuple):
 
 Report = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Held | AllHeld
-    | Alive | Notice
+    | Alive | Notice | Recalled
 )  # fmt: skip
 REPORTS: Final = (
     Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, StopFailed, Held, AllHeld, Alive,
-    Notice,
+    Notice, Recalled,
 )  # fmt: skip

@@ -55,6 +55,11 @@ class LazyPrograms:
         if self._guard is not None:
             self._guard.run(number, component, command, timeout)
 
+    @property
+    def handed_over(self) -> str:
+        """What the previous daemon has left with the guard."""
+        return "" if self._guard is None else self._guard.handed_over
+
     def close(self) -> None:
         """Shut the guard down, if it was started."""
         if self._guard is not None:
@@ -63,8 +68,8 @@ class LazyPrograms:
     def __getattr__(self, name: str) -> Any:
         """Return a Programs method that finds the guard on each call, as it may be bound before begin()."""
 
-        def call(*arguments: Any, **more: Any) -> None:
+        def call(*arguments: Any, **more: Any) -> Any:
             programs: Programs = self._guard or NoPrograms()
-            getattr(programs, name)(*arguments, **more)
+            return getattr(programs, name)(*arguments, **more)
 
         return call

@@ -130,6 +130,7 @@ class LocalMachine:
             "AISEXEC_PYTHON": sys.executable,
         }
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
+        self.handed_over = ""
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""

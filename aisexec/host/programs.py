@@ -20,8 +20,9 @@ from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.host.machine import AGENTS_COMMANDS
-from aisexec.services.base.programs import Command, Mount, ProgramEvent, Resumed
+from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, Mount, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
+from aisexec.version import VERSION
 from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.executives import find_guard
@@ -36,6 +37,9 @@ A longer token timeout extends this, because it says how long a process on this 
 
 STARTUP_TIMEOUT: Final = 30.0
 """The answer timeout in seconds for a new guard, which first stops what its predecessor left running."""
+
+RECALL_TIMEOUT: Final = 2.0
+"""The seconds that a daemon waits for the guard to accept what it hands over, or to give it back."""
 
 STALL: Final = 2.0
 """After this many seconds between two renewals, the guard may not have been scheduled either."""
@@ -133,6 +137,10 @@ class GuardedPrograms:
         self._logged: set[str] = set()
         """The warnings since a guard was last ready. Each is logged once, however many attempts fail."""
         self._renewed_at = float("-inf")
+        self._release = VERSION
+        self._has_handed_over = False
+        self.handed_over = ""
+        """What the previous executive has left with the guard."""
         self._reset()
         if not self._readopt():
             self._start()
@@ -157,17 +165,42 @@ class GuardedPrograms:
         except OSError:
             self._socket.close()
             return False
+        recalled = self._recall()
+        self.handed_over, self._release = recalled.text, recalled.release
+        if not recalled.is_busy:  # it has only waited for this executive, and may be of an older release
+            self._socket.close()
+            return False
         self._socket.setblocking(False)
         return True
+
+    def _recall(self) -> protocol.Recalled:
+        """Wait for the guard's reply to Recall. The reports that precede it are handled after `connect`."""
+        deadline, read = time.monotonic() + RECALL_TIMEOUT, 0
+        with suppress(OSError, ValueError):  # the loop will find out what is wrong with the guard
+            self._socket.sendall(encode(protocol.Recall()))
+            while (left := deadline - time.monotonic()) > 0:
+                self._socket.settimeout(left)
+                if not (data := self._socket.recv(LINE_MAX)):
+                    break
+                self._incoming += data
+                lines = self._incoming.split(b"\n")[read:-1]
+                read += len(lines)
+                for report in map(decode_report, lines):
+                    if isinstance(report, protocol.Recalled):
+                        return report
+                    if isinstance(report, protocol.Notice) and NOT_UNDERSTOOD in report.text:
+                        return protocol.Recalled("", RELEASE_WITHOUT_HANDOVER, is_busy=True)
+        return protocol.Recalled("", "", is_busy=True)
 
     def _start(self) -> None:
         """Start a new guard. May raise OSError."""
         self._reset()
+        self._release = VERSION
         self._socket, other = socket.socketpair()
         self._socket.setblocking(False)
         with other:
             self._process = subprocess.Popen(
-                launch("main", other.fileno(), self._name, self._record),
+                launch("main", other.fileno(), self._name, self._record, VERSION),
                 pass_fds=[other.fileno()],
                 stdin=subprocess.DEVNULL,
                 cwd="/",
@@ -178,6 +211,8 @@ class GuardedPrograms:
         """Pass the guard's events to `deliver` from now on."""
         self._loop, self._deliver = loop, deliver
         self._watch()
+        if self._incoming:
+            self._later(0.0, self._handle_lines)
 
     def _watch(self) -> None:
         assert self._loop is not None
@@ -198,12 +233,16 @@ class GuardedPrograms:
         self._later(STARTUP_TIMEOUT, look)
 
     def close(self) -> None:
-        """Disconnect from the guard, which stops all processes and exits, except after leave_running()."""
+        """Disconnect from the guard, which stops all processes, except after leave_running()."""
         self._closing = True
         if not self._leaves_running:
             self._send(protocol.Lease(self._lease))
+        if self._has_handed_over:
+            with suppress(OSError):
+                self._socket.settimeout(RECALL_TIMEOUT)
+                self._socket.sendall(self._unsent)
         self._disconnect()
-        if self._leaves_running:
+        if self._leaves_running or self._has_handed_over:
             return
         try:
             self._process.wait(SHUTDOWN_TIMEOUT)
@@ -259,7 +298,11 @@ class GuardedPrograms:
         if not data:
             self._lost("has died")
             return
-        *lines, self._incoming = (self._incoming + data).split(b"\n")
+        self._incoming += data
+        self._handle_lines()
+
+    def _handle_lines(self) -> None:
+        *lines, self._incoming = self._incoming.split(b"\n")
         for line in lines:
             self._handle(decode_report(line))
 
@@ -272,6 +315,9 @@ class GuardedPrograms:
         self._unanswered = None
         if isinstance(report, protocol.Alive):
             self._was_heard = True
+            return
+        if isinstance(report, protocol.Recalled):  # if it is late, this node has started without its text
+            self._release = report.release
             return
         if isinstance(report, protocol.Held):
             self._held.append(report)
@@ -388,6 +434,19 @@ class GuardedPrograms:
 
     def leave_running(self) -> None:
         self._leaves_running = True
+
+    def hand_over(self, text: str) -> None:
+        if self._release == RELEASE_WITHOUT_HANDOVER:
+            return
+        try:
+            self._send(protocol.HandOver(text))
+        except ValueError as error:
+            self._log(LOG_WARNING, f"The next daemon will start as after a crash, because {error}")
+        else:
+            self._has_handed_over = True
+
+    def guard_release(self) -> str:
+        return self._release
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._outlives = outlives

@@ -25,7 +25,7 @@ from aisexec.limits import (
     QUEUE_CRITICAL_PERCENT,
     QUEUE_RELAXED_PERCENT,
 )
-from aisexec.node import learning, outdated
+from aisexec.node import handover, learning, outdated
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
@@ -168,6 +168,9 @@ class Executive(NodeState):
         self._arrival = Arrival(nodeid, options, settings.token)
         self._is_loaded = self._has_quorum = False
         self._critical = False
+        self._first_ring_seq = ring_seq
+        self._met_while_leaving: set[int] | None = None
+        """The members of all rings since `prepare_leave`, or None before it."""
 
     @property
     def served(self) -> list[str]:
@@ -187,6 +190,13 @@ class Executive(NodeState):
             self._is_loaded, self.now = True, now
             for service in self.services.values():
                 service.restore()
+            if text := self.machine.handed_over:
+                self._take_over(text)
+
+    def _take_over(self, text: str) -> None:
+        if problem := handover.take_over(self.services.values(), self._first_ring_seq, text):
+            what = f"Ignoring what the previous daemon has handed over, because {problem}"
+            self.emit(Log("MAIN", LOG_WARNING, f"{what}. This node starts as after a crash"))
 
     def start(self, now: float) -> None:
         """Start the services and Totem, once the network is up."""
@@ -245,6 +255,7 @@ class Executive(NodeState):
     def prepare_leave(self, now: float) -> bool:
         """Let the services send their final messages before `leave`. Return True if there are any."""
         self.now = self.core.now = now
+        self._met_while_leaving = set(self.totem.members)
         sent = [service.on_leaving() for service in self.services.values()]
         self._ask_for_token()
         return any(sent)
@@ -260,8 +271,14 @@ class Executive(NodeState):
         return self.totem.packer.staged or self.totem.frames_waiting() > 0 or self._behind_barrier.waiting
 
     def leave(self, now: float) -> None:
-        """Send the leave message to the ring."""
+        """Send the leave message to the ring. The driver gives this executive no more frames or timers."""
         self.now = self.core.now = now
+        # A node that is behind may have helped to begin a term of which it knows nothing.
+        if self.machine.is_restarting and self._met_while_leaving and self.totem.is_up_to_date:
+            services, ring_seq = self.services.values(), self.totem.ring_id.seq
+            has_left_others = self._met_while_leaving != {self.nodeid}
+            if text := handover.hand_over(services, ring_seq, has_left_others=has_left_others):
+                self.machine.programs.hand_over(text)
         self.totem.leave(now)
 
     def take_effects(self) -> list[ExecutiveEffect]:
@@ -578,6 +595,8 @@ class Executive(NodeState):
     def configuration(self, change: Configuration) -> None:
         """Pass on a configuration change that Totem delivers in total order."""
         self._between_rings = change.transitional
+        if self._met_while_leaving is not None:
+            self._met_while_leaving.update(change.members)
         self._behind_barrier.submit()
         if self.held is None:
             self.held = []

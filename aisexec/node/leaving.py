@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from aisexec.node.executive import Executive
 
 PROGRAMS_END_TIMEOUT = 60.0
@@ -11,6 +13,10 @@ then also get their stop timeouts. After that, the guard kills them.
 
 LEAVE_FLUSH_TIMEOUT = 1.0
 """The seconds to wait for the token to take the services' final messages."""
+
+CATCH_UP_TIMEOUT = 0.1
+"""The further seconds for which a restart waits to deliver all messages, without which it hands over nothing.
+"""
 
 LEAVE_POLL = 0.01
 """The seconds between two calls of `Leaving.over`."""
@@ -26,9 +32,18 @@ class Leaving:
         self._programs_until = now + (programs_end_timeout or PROGRAMS_END_TIMEOUT)
         self._may_extend = programs_end_timeout is None
         self._flush_until = now + LEAVE_FLUSH_TIMEOUT
+        self._catch_up_until = inf
 
     def over(self, now: float) -> bool:
-        """Return True if the node may leave. A missing token delays this by LEAVE_FLUSH_TIMEOUT at most."""
+        """Return True if the node may leave."""
+        if not self._has_sent_all(now):
+            return False
+        self._catch_up_until = min(self._catch_up_until, now + CATCH_UP_TIMEOUT)
+        is_behind = self._executive.machine.is_restarting and not self._executive.totem.is_up_to_date
+        return not is_behind or now >= self._catch_up_until
+
+    def _has_sent_all(self, now: float) -> bool:
+        """Return True once the final messages are out. A missing token adds LEAVE_FLUSH_TIMEOUT at most."""
         executive = self._executive
         if not self._sends:
             return True

@@ -6,6 +6,8 @@ active node is off.
 
 from __future__ import annotations
 
+import os
+import signal
 import sys
 import time
 from collections.abc import Iterator
@@ -111,3 +113,33 @@ class TestFencing:
         pair.lose_power(1)
         assert pair.wait_for().node == "node2"
         assert fence.off == ["node1"]
+
+    @pytest.mark.tier("all")
+    def test_survivor_serves_as_before_after_a_restart(self, pair: WebCluster, fence: Fence) -> None:
+        survivor, aisctl = pair.cluster[2], Path(sys.executable).with_name("aisctl")
+
+        def status() -> str:
+            return str(survivor.popen([aisctl, "status"]).communicate(timeout=TIMEOUT)[0])
+
+        def restart(number: int) -> None:
+            survivor.signal(number)
+            survivor.wait()
+            survivor.start()
+
+        survivor.run([aisctl, "kv", "put", "colour", "red"])
+        pair.lose_power(1)
+        first = pair.wait_for(lambda answer: answer.node == "node2")
+        survivor.run([aisctl, "kv", "put", "colour", "green"])
+        restart(signal.SIGRTMIN)
+        survivor.run([aisctl, "kv", "put", "shape", "round"])  # this needs quorum and durable state
+        assert survivor.run([aisctl, "kv", "get", "colour"]).strip() == "green"
+        assert pair.wait_for().pid == first.pid, pair.logs()
+        os.kill(first.pid, signal.SIGKILL)
+        pair.wait_for(lambda answer: answer.pid != first.pid)
+        assert fence.off == ["node1"], "the fence is remembered, and not repeated"
+
+        file = survivor.state_dir / "amf_history"
+        wait_until(lambda: "restarting" in file.read_text(), TIMEOUT, "the history is stored")
+        restart(signal.SIGKILL)
+        wait_until(lambda: "aisctl node confirm-off node1" in status(), TIMEOUT, status)
+        assert "restarting" in survivor.run([aisctl, "service", "history", "web"])

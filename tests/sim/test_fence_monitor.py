@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from aisexec.icmap import text, u32
+from aisexec.services.base.machine import NoMachine
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.fencing import messages
 from aisexec.services.fencing.device_tests import RETEST_INTERVAL, TEST_COMPONENT, TEST_INTERVAL
@@ -238,11 +241,15 @@ def test_node_that_has_never_joined_is_named_as_such_until_it_is_confirmed_off()
 
 @pytest.mark.tier("test")
 def test_history_keeps_the_newest_actions_whatever_their_order():
-    actions, kept = [Action(time, 1, "alpha", "fenced") for time in range(150)], FenceHistory()
+    context = SimpleNamespace(machine=NoMachine())
+    actions, kept = [Action(time, 1, "alpha", "fenced") for time in range(150)], FenceHistory(context)
     kept.add(actions[75:], is_shared=True)
     kept.add(actions[:80], is_shared=False)
     assert kept.actions == actions[-FENCE_HISTORY_MAX:]
     assert kept.unshared == set(actions[-FENCE_HISTORY_MAX:80])
+    restarted = FenceHistory(context)
+    restarted.load()
+    assert restarted.actions == kept.actions
 
 
 @pytest.mark.tier("test")

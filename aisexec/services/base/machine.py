@@ -54,6 +54,10 @@ class Machine(Protocol):
     def is_restarting(self) -> bool:
         """True if the daemon is stopping in order to be restarted at once."""
 
+    @property
+    def handed_over(self) -> str:
+        """What the previous daemon has given to `Programs.hand_over`, or "". No later daemon gets it."""
+
     def load(self, name: str) -> bytes:
         """Return the contents of a file in the state directory, or b"" if it does not exist."""
 
@@ -110,6 +114,7 @@ class NoMachine:
         self.programs: Programs = NoPrograms()
         self.agent_environment: Mapping[str, str] = {}
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
+        self.handed_over = ""
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:

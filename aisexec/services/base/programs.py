@@ -9,9 +9,10 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
+from aisexec_guard.protocol import HANDOVER_TIMEOUT as HANDOVER_TIMEOUT
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Clean as Clean
@@ -24,6 +25,9 @@ from aisexec_guard.protocol import Started as Started
 from aisexec_guard.protocol import StopFailed as StopFailed
 from aisexec_guard.protocol import Stopped as Stopped
 from aisexec_guard.protocol import Watched as Watched
+
+RELEASE_WITHOUT_HANDOVER: Final = "1.4.0"
+"""The release of a guard that cannot say which it has, and keeps nothing for the next daemon."""
 
 
 class Command(NamedTuple):
@@ -165,6 +169,12 @@ class Programs(Protocol):
     def leave_running(self) -> None:
         """Tell the guard that the daemon is exiting and that kept components must stay running."""
 
+    def hand_over(self, text: str) -> None:
+        """Have the guard keep a text for the next daemon, which finds it in `Machine.handed_over`."""
+
+    def guard_release(self) -> str:
+        """Return the release of the guard, which can outlive an upgrade, or "" if no guard runs."""
+
 
 class NoPrograms:
     """A stub guard that ignores all requests and sends no events."""
@@ -216,3 +226,9 @@ class NoPrograms:
 
     def leave_running(self) -> None:
         pass
+
+    def hand_over(self, text: str) -> None:
+        pass
+
+    def guard_release(self) -> str:
+        return ""

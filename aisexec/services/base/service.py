@@ -378,6 +378,18 @@ class Service:
         """The seconds that the configuration allows for stopping the service's remaining processes."""
         return 0.0
 
+    def hand_over(self, *, has_left_others: bool) -> object:
+        """Return, as JSON types, what the next daemon should know after an orderly restart, or None.
+
+        This node has delivered all that others have, and takes part in no ring from now on.
+        `has_left_others` is True if another node may have received the messages of `on_leaving`.
+        """
+        return None
+
+    def take_over(self, part: object) -> None:
+        """Accept the result of `hand_over`, before `start`. Raise TypeError or ValueError if it is invalid.
+        """
+
     # Synchronisation: see aisexec.node.sync.
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:

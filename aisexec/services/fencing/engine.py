@@ -16,6 +16,7 @@ from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
+from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.fencing import messages
 from aisexec.services.fencing.device_tests import DeviceTests
 from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Topology
@@ -38,7 +39,7 @@ class FenceMonitor(Service):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.tasks = Tasks(context)
-        self.history = FenceHistory()
+        self.history = FenceHistory(context)
         self.departures: dict[int, Departure] = {}
         """What is known about the absent nodes since they were last in a term."""
         self._tests = DeviceTests(self.tasks, self._send_soon)
@@ -82,6 +83,18 @@ class FenceMonitor(Service):
     def note_departure(self, nodeid: int, departure: Departure) -> None:
         """Record why an absent node runs nothing."""
         self.departures[nodeid] = max(departure, self.departures.get(nodeid, departure))
+
+    # Restarts of the daemon.
+
+    def restore(self) -> None:
+        self.history.load()
+
+    def hand_over(self, *, has_left_others: bool) -> object:
+        """Pass on the departures. The ledger drops them unless its next term continues the last."""
+        return plain(tuple(sorted(self.departures.items()))) or None
+
+    def take_over(self, part: object) -> None:
+        self.departures = dict(typed(tuple[tuple[int, Departure], ...], part))
 
     # Tests.
 

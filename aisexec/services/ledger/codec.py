@@ -19,8 +19,10 @@ from aisexec.services.ledger.facts import (
     Change,
     ConfirmOff,
     EndTerm,
+    Handover,
     Hello,
     LedgerMessage,
+    Memory,
     Status,
 )
 
@@ -64,19 +66,30 @@ def decode(data: bytes) -> tuple[int, LedgerMessage]:
 @lru_cache(maxsize=64)  # most members send the same hello
 def _decode(kind: int, body: bytes) -> LedgerMessage:
     message: LedgerMessage = typed(_KINDS[kind], _parse(body))
-    if isinstance(message, Hello | BeginTerm | Change):
-        _check((message if isinstance(message, Change) else message.memory).charters)
+    if isinstance(message, Change):
+        _check(message.charters)
     if isinstance(message, Hello | Status):
         wish = (message if isinstance(message, Status) else message.status).wish
         _check(Charters((wish,) if wish else ()))  # only release 1.4.0 has none, and it sends no JSON
     if isinstance(message, Hello | BeginTerm):
-        waits = message.memory.waits
-        _check_32_bits(one.nodeid for one in waits)
-        if not all(one.proven in one.released in Use.ALL for one in waits):
-            raise ValueError("a node is released for an unknown use, or is proven off and not released")
+        _check_memory(message.memory)
     if isinstance(message, ConfirmOff):
         _check_32_bits([message.nodeid])
     return message
+
+
+def decode_handover(part: object) -> Handover:
+    """Return what the previous daemon has handed over. Raise TypeError or ValueError if it is invalid."""
+    handover: Handover = typed(Handover, part)
+    _check_memory(handover.memory)
+    return handover
+
+
+def _check_memory(memory: Memory) -> None:
+    _check(memory.charters)
+    _check_32_bits(one.nodeid for one in memory.waits)
+    if not all(one.proven in one.released in Use.ALL for one in memory.waits):
+        raise ValueError("a node is released for an unknown use, or is proven off and not released")
 
 
 def _check(charters: Charters) -> None:

@@ -12,6 +12,7 @@ from aisexec.config.types.lease_length import STOPPING
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
+from aisexec.services.base.typed_json import plain
 from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.ledger import changes, codec, settings, storage, terms
@@ -26,6 +27,7 @@ from aisexec.services.ledger.facts import (
     ConfirmOff,
     EndTerm,
     Facts,
+    Handover,
     Hello,
     LedgerMessage,
     Memory,
@@ -34,10 +36,11 @@ from aisexec.services.ledger.facts import (
     Status,
     StopTimes,
     TermId,
+    Wait,
 )
 from aisexec.services.ledger.fences import Fences
 from aisexec.services.ledger.release_140 import Release140
-from aisexec.totem.types import Configuration, RingId
+from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 RELOADING_KEY: Final = "config.reload_in_progress"
 
@@ -80,6 +83,7 @@ class Ledger(Service):
         self._ended_at = self._vote_needed_since = 0.0
         self._timer: Alarm | None = None
         self._updates_due = 0
+        self._handover: Handover | None = None
 
     # Inputs from other services.
 
@@ -117,6 +121,8 @@ class Ledger(Service):
         context, facts = self.context, self.facts
         self._wish = settings.configured_charter(context)
         self._storage.load(facts, self._wish)
+        if self._handover is not None:
+            self._resume(self._handover)
         self._has_charter, facts.restricted_at = facts.memory.has_had_state, context.now
         if not context.machine.is_first_start:  # the clients of the previous daemon are still stopping
             self.wait_for_clients(inf)
@@ -159,6 +165,34 @@ class Ledger(Service):
         self.fences.is_leaving = True
         self._update()
         return False
+
+    # An orderly restart, which is a broken ring to the rules.
+
+    def hand_over(self, *, has_left_others: bool) -> object:
+        facts, fences = self.facts, self.fences
+        waits = self._waits_after_ring(self._ended_at if self._is_broken else self.context.now)
+        memory = facts.memory._replace(waits=waits, escorts=())
+        # The terms of release 1.4.0 are not in the memory.
+        is_complete = memory.term != NO_TERM and not self.release_140.is_needed
+        facts.ring, self._is_broken, self._unsent = Ring(), True, []  # no later message changes the term
+        if not (is_complete and terms.stays_witness(memory.charters, has_left_others)):
+            return None
+        restarting = tuple(one.nodeid for one in waits if fences.is_restarting(one.nodeid))
+        off, lost_at = tuple(sorted(fences.confirmed_off)), tuple(sorted(fences.lost_at.items()))
+        return plain(Handover(memory, off, restarting, lost_at))
+
+    def take_over(self, part: object) -> None:
+        self._handover = codec.decode_handover(part)
+
+    def _resume(self, handover: Handover) -> None:
+        """Go on as a witness. The file may have an older set of charters, and is then written again."""
+        self.facts.memory = handover.memory
+        self._vote_needed_since = -inf  # the device may have voted for others meanwhile
+        self.fences.confirmed_off.update(handover.confirmed_off)
+        self.fences.lost_at.update(handover.lost_at)
+        for nodeid in handover.restarting:
+            self.fences.on_restart_announced(nodeid)
+        self.context.log(LOG_NOTICE, "The previous daemon has handed over what it knew of the other nodes")
 
     # Deciding.
 
@@ -374,14 +408,16 @@ class Ledger(Service):
         self.decision = self.release_140.adjusted(self._decide())  # the services stop acting by themselves
         self.fences.update(self.decision)
 
+    def _waits_after_ring(self, ended_at: float) -> tuple[Wait, ...]:
+        known, waits = self.facts.memory.charters.nodes, terms.after_ring(self.facts, ended_at)
+        return tuple(one for one in waits if one.nodeid in known or one.released != Use.ALL)
+
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         context, facts = self.context, self.facts
         if facts.has_had_term:
             self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
         known = facts.memory.charters.nodes
-        waits = terms.after_ring(facts, self._ended_at)
-        waits = tuple(one for one in waits if one.nodeid in known or one.released != Use.ALL)
-        facts.memory = facts.memory._replace(waits=waits)
+        facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
         facts.ring = Ring(ring_id.seq, frozenset(members))
         facts.times = {one: times for one, times in facts.times.items() if one in {*known, *members}}
         facts.is_forced = self._is_broken = self._is_proposing = False

@@ -9,19 +9,22 @@ from collections.abc import Set
 from typing import Final
 
 from aisexec.icmap import text, u32
+from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
+from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.policy_warning import PolicyWarning
 from aisexec.services.ledger import changes, settings
 from aisexec.services.ledger.charter import Use, united
 from aisexec.services.ledger.decision import Absence, Decision, judge
 from aisexec.services.ledger.facts import UNLISTED, Facts
 from aisexec.services.ledger.fences import Fences
-from aisexec.services.ledger.terms import wait_for_member
+from aisexec.services.ledger.terms import stays_witness, wait_for_member
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.health import Release
 
 WAITING_KEY: Final = "runtime.aisexec.waiting_for"
+WAIT_FOR_ALL_KEY: Final = "runtime.votequorum.wait_for_all_status"
 LEVEL_KEY: Final = "runtime.aisexec.protocol_level"
 
 
@@ -92,6 +95,21 @@ class Explanations:
         advice = "if they are off and will stay off, run: corosync-quorumtool -e VOTES"
         return f"more of the nodes {names}, which may have a majority without this partition; {advice}"
 
+    def confirm_off_advice(self) -> str:
+        """Return what to do if `wait_for_all` withholds a quorum that `confirm-off` would give, or ""."""
+        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        absent = [self._fences.name_of(one) for one, _ in quorum.votes if one not in ring.members | ring.off]
+        present = sum(votes for nodeid, votes in quorum.votes if nodeid in ring.members)
+        total = max(quorum.expected, sum(votes for _, votes in quorum.votes) + quorum.device)
+        is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and ring.is_decided and not context.quorate
+        if not (absent and is_waiting and (quorum.is_pair or 2 * present > total)):
+            return ""
+        commands = "; ".join(f"aisctl node confirm-off {name}" for name in absent)
+        return (
+            f"This node has no quorum until {' and '.join(absent)} has joined or is confirmed off, because a"
+            f" daemon forgets a fence when it crashes or stops. If the power is off there, run: {commands}"
+        )
+
     def describe_wait(self, nodeid: int, use: Use) -> str:
         """Return what has to happen before an absent node is released, as a phrase to follow "waiting for".
         """
@@ -138,6 +156,27 @@ class Explanations:
         if not self._context.options.votequorum:
             return True
         return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
+
+    def needed_for_restart(self) -> str:
+        """Return the absent nodes without which this node's lease would not outlast a restart, or "".
+
+        The lease is renewed in time only if the next term is clear at once, or continues this one.
+        """
+        facts, decision, members = self._facts, self._fences.decision, self._facts.ring.members
+        if decision.term is None or Use.SERVICES in decision.unleased:
+            return ""
+        voters = [one.voters for one in (*facts.memory.charters.each, facts.wish) if one is not None]
+        others, has_vote = members - {facts.nodeid}, facts.voted_since <= self._context.now
+        if others and all(one.has_most_votes(others, with_device=has_vote) for one in voters):
+            return ""
+        # Otherwise this node has to be a witness. The device is none, and wait_for_all begins again.
+        is_witness = self._context.machine.programs.guard_release() != RELEASE_WITHOUT_HANDOVER
+        is_witness &= stays_witness(facts.memory.charters, bool(others))
+        has_quorum = not (others and self._context.options.quorum.wait_for_all)
+        are_enough = all(one.has_most_votes(members, with_device=False) for one in voters)
+        if is_witness and has_quorum and are_enough:
+            return ""
+        return " and ".join(map(self._fences.name_of, sorted(facts.memory.charters.nodes - members)))
 
     def _if_lost(self, nodeid: int) -> Absence:
         """Return an absent node's wait, or the one for a member that is lost now."""

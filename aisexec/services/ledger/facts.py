@@ -58,7 +58,7 @@ class Wait(NamedTuple):
 
 
 class Memory(NamedTuple):
-    """A node's charters and its last term. Only the charters are stored: a restarted node is no witness."""
+    """A node's charters and its last term. Only the charters are stored, so a crash ends a witness."""
 
     charters: Charters
     has_had_state: bool
@@ -75,6 +75,16 @@ class Memory(NamedTuple):
     def shifted(self, seconds: float) -> Memory:
         """Return the memory for a clock that reads `seconds` more."""
         return self._replace(waits=tuple(one._replace(until=one.until + seconds) for one in self.waits))
+
+
+class Handover(NamedTuple):
+    """What the next daemon gets in an orderly restart. The times are monotonic, which holds for one boot."""
+
+    memory: Memory
+    confirmed_off: tuple[int, ...]
+    restarting: tuple[int, ...]
+    """The nodes that have announced a restart of their own."""
+    lost_at: tuple[tuple[int, float], ...]
 
 
 class Status(NamedTuple):

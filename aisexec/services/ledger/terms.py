@@ -71,6 +71,14 @@ def are_all(charters: Charters, witnesses: Set[int], members: Set[int]) -> bool:
     return witnesses == members or not charters.is_proof_only
 
 
+def stays_witness(charters: Charters, has_left_others: bool) -> bool:
+    """Return False if a node that restarts has given others the proof that it is off.
+
+    Two nodes that leave at once have proof of each other, and each could go on by itself as a witness.
+    """
+    return not (has_left_others and charters.is_proof_only)
+
+
 def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
     """Return True if the quorum device cannot have voted for other nodes since the witnesses' term."""
     return facts.voted_since <= facts.proposed_at and all(one.kept_device_vote for one in witnesses)

@@ -127,6 +127,7 @@ class Node:
         self.programs_end_timeout: float | None = PROGRAMS_END_TIMEOUT
         """With None, the node waits for as long as in production."""
         self._starts_again = False
+        self._away: float | None = None
         self.synchronised_since = 0.0
         self._lingers_until = 0.0
         self.owes_snapshot = False
@@ -261,6 +262,12 @@ class Node:
 
         self.process.do(leave)
 
+    def restart(self, away: float) -> None:
+        """Restart a running daemon in good order. The next one starts `away` seconds after its exit."""
+        if self.up and not self.leaving:
+            self.machine.is_restarting, self._away = True, away
+            self.leave()
+
     @property
     def programs_stopping(self) -> bool:
         """True while the node's programs are still stopping."""
@@ -286,8 +293,16 @@ class Node:
         if self.powered and how != "lost":
             self.world.arbiter.disconnect(self.nodeid, self.world.now)
         self.world.record(Ended(self.world.now, self.incarnation, how))
+        away, self._away, ended = self._away, None, self.incarnation
+
+        def start() -> None:
+            if self.powered and self.incarnation == ended:
+                self.start()
+
         if self._starts_again:
             self.start()
+        elif away is not None and how == "leave":
+            self.world.later(away, start)
 
     def power_off(self, ring_ids_lost: int = 0) -> None:
         """Cut the power of the whole machine. The ring id file is never synced, and may lose its last writes.

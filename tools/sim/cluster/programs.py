@@ -12,6 +12,8 @@ from typing import Final, Protocol
 from aisexec.config.types.cluster import START_UNIT
 from aisexec.services.base.programs import (
     DECLARED_TIMEOUT,
+    HANDOVER_TIMEOUT,
+    RELEASE_WITHOUT_HANDOVER,
     UNKNOWN_STATUS,
     Addressed,
     Clean,
@@ -31,6 +33,7 @@ from aisexec.services.base.programs import (
 )
 from aisexec.services.failover.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.fencing.fence_agents import UNFENCING
+from aisexec.version import VERSION
 from aisexec_tools.sim.cluster.agents import SimulatedAgents, is_agent_action
 from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, Action, FenceDevices
 from aisexec_tools.sim.cluster.freezer import SimulatedFreezer
@@ -134,6 +137,8 @@ class SimulatedPrograms:
         self._outlives = False
         """True if the components in `_kept` may survive the executive's exit."""
         self._leaves_running = False
+        self._handed_over, self._handed_over_at = "", 0.0
+        self.release = VERSION
         self.by_systemd: dict[str, bool] = {}
         """The systemd units that were started at boot, and whether each can be stopped."""
         self._fence_commands: dict[int, str] = {}
@@ -269,6 +274,7 @@ class SimulatedPrograms:
         """Kill the guard. Its successor stops everything before it accepts requests."""
         self._notifier.kill()
         self._kept.clear()
+        self._handed_over = ""
         self._by_force = True
         if self._owner is not None:
             self._emit(GuardLost())
@@ -297,6 +303,8 @@ class SimulatedPrograms:
         """Connect a new executive, which can make requests once everything that was not kept has stopped."""
         self._requested_until = float("-inf")
         self._node.machine.is_restarting, self._node.machine.has_earlier_guard = False, self.any
+        is_in_time = self._node.world.now < self._handed_over_at + HANDOVER_TIMEOUT
+        self._node.machine.handed_over, self._handed_over = self._handed_over if is_in_time else "", ""
         self._begin("it begins")
 
     def _begin(self, why: str) -> None:
@@ -340,7 +348,7 @@ class SimulatedPrograms:
         if how == "lost" or not self._outlives:
             self._kept.clear()
         if how == "lost":
-            self._by_force = True
+            self._by_force, self._handed_over = True, ""
             self._end_all()
             self._by_force, self._maintained_since = False, None
         else:
@@ -550,6 +558,13 @@ class SimulatedPrograms:
 
     def leave_running(self) -> None:
         self._leaves_running = True
+
+    def hand_over(self, text: str) -> None:
+        if self.release != RELEASE_WITHOUT_HANDOVER:
+            self._handed_over, self._handed_over_at = text, self._node.world.now
+
+    def guard_release(self) -> str:
+        return self.release
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._requested_until, self._outlives = self._node.common(until), outlives

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from aisexec_tools.sim.plans import restarts
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.service_work import (
@@ -142,6 +143,11 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    plan = _draw_plan(seed, nodes, profile)
+    return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan
+
+
+def _draw_plan(seed: int, nodes: int | None, profile: str) -> Plan:
     if profile == "world":
         return draw_world(seed, nodes)
     if profile == "silences":

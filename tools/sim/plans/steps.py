@@ -126,6 +126,10 @@ class StepRunner:
         node, lingering = self.network.nodes[self._node(step.arguments[0])], float((*step.arguments, "0")[1])
         return lambda: node.leave(lingering)
 
+    def _restart(self, step: Step) -> Callable[[], None]:
+        node, away = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
+        return lambda: node.restart(away)
+
     def _start(self, step: Step) -> Callable[[], None]:
         return self.network.nodes[self._node(step.arguments[0])].start
 
@@ -343,6 +347,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "rot": StepRunner._disk,
     "leave": StepRunner._leave,
     "stop": StepRunner._leave,
+    "restart": StepRunner._restart,
     "start": StepRunner._start,
     "pause": StepRunner._pause,
     "snapshot": StepRunner._snapshot,

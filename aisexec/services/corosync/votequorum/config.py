@@ -101,7 +101,7 @@ class LiveConfiguration:
             self._counting.track(ballot.tracked_votes)
         self._publish()
         if ballot.wait_for_all:
-            self._counting.wait(True)
+            self._counting.wait(ballot.waiting)
         for name in FIXED_KEYS:
             self._context.map.protect(f"quorum.{name}")
 

@@ -26,6 +26,7 @@ from aisexec.services.base.messages import (
     VoteReconfigure,
 )
 from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.base.typed_json import typed
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.corosync.votequorum.clients import Clients, Trackers
 from aisexec.services.corosync.votequorum.config import LiveConfiguration
@@ -116,6 +117,15 @@ class VoteQuorum(Service):
             self.ballot.us.flags |= Flag.LEAVING
             self.send_nodeinfo(self.context.nodeid)
         return self.ballot.allow_downscale
+
+    def hand_over(self, *, has_left_others: bool) -> object:
+        """Pass on that wait_for_all is over, unless other nodes may go on in the belief that this one is off.
+        """
+        ballot = self.ballot
+        return ballot.waiting if ballot.wait_for_all and not has_left_others else None
+
+    def take_over(self, part: object) -> None:
+        self.ballot.waiting &= typed(bool, part)
 
     def on_disconnected(self, client: Client) -> None:
         """Stop the client's tracking. A quorum device is dropped only when its poll times out."""

@@ -33,6 +33,7 @@ from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.stored_history import StoredHistory
 from aisexec.services.failover.amf.cluster.supervisor import RESTARTED, Supervisor
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -161,6 +162,7 @@ class Amf(Service):
         self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
         self._notifications = Notifications(context, publisher)
         self._outages = Outages(context)
+        self._history = StoredHistory(context, status)
         self._failback = FailbackTimers(context, status, send)
         self._clients: dict[int, Client] = {}
         self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
@@ -247,6 +249,7 @@ class Amf(Service):
         self._commands.pending.on_disconnected(client.id)
 
     def start(self) -> None:
+        self._history.load()
         self._supervisor.on_start()
         self._inputs = 0
         self.settle()
@@ -271,6 +274,7 @@ class Amf(Service):
         self._supervisor.after_guard_event()
 
     def on_leaving(self) -> bool:
+        self._history.on_leaving()
         with self._handling():
             return self._supervisor.leave()
 
@@ -345,6 +349,7 @@ class Amf(Service):
         self._maintenance.persist_if_changed()
         self._failback.update()
         self._outages.update(table)
+        self._history.update()
         self._notifications.flush(table, publish=is_coordinator)
         self.on_units_changed(changed)
 

@@ -8,7 +8,6 @@ from typing import Final
 from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, Resumed
 from aisexec.services.base.timers import Alarm
-from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
@@ -16,6 +15,7 @@ from aisexec.services.failover.amf.cluster.holdings import Holdings
 from aisexec.services.failover.amf.cluster.maintenance import Maintenance
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.reload_barrier import ReloadBarrier
+from aisexec.services.failover.amf.cluster.restarts import restart_obstacle
 from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec.services.failover.amf.cluster.status import Lifecycle, LifecycleEvent, NodeStatus
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -363,17 +363,14 @@ class Supervisor:
     def _may_leave_services_running(self) -> bool:
         """Return True if this node is in maintenance, or if its daemon will be back within the lease."""
         machine, takeover = self._context.machine, self._takeover
-        if self._local.runs_dlm:
-            return False  # dlm_controld would exit with its lockspaces, and the node would have to be fenced
-        if self.maintenance.read():
-            return True  # the guard knows whether a lease applies
-        if self._context.map.text(SELF_FENCE_KEY) == "yes":
-            return False  # nothing would feed the watchdog
+        in_maintenance = self.maintenance.read()
+        if restart_obstacle(self._local, takeover, in_maintenance=in_maintenance):
+            return False
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
         is_safe_from_fencing = (
             self.readoption.has_all_hellos or not takeover.ledger.fences.fencing.config.is_configured
         )
-        return machine.is_restarting and takeover.services_survive_daemon and is_safe_from_fencing
+        return in_maintenance or (machine.is_restarting and is_safe_from_fencing)
 
     @property
     def is_stopping(self) -> bool:

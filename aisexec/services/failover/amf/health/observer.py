@@ -11,6 +11,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.nodes import node_health
@@ -158,6 +159,11 @@ class Observer:
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
         table, ledger = view.table, self._ledger
+        if advice := ledger.explain.confirm_off_advice():
+            yield advice
+        if view.is_synchronised:
+            in_maintenance = table.is_in_maintenance(view.nodeid)
+            yield from restart_warnings(self._local, self._takeover, in_maintenance=in_maintenance)
         if view.is_synchronised and view.votes.without_device:
             yield f"The quorum device does not vote for {view.named(view.votes.without_device)}."
         if not (view.quorate and view.is_synchronised and table.cluster.units):

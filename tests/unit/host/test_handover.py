@@ -1,0 +1,75 @@
+"""Tests of what a real guard carries from one executive to the next."""
+
+import socket
+
+import pytest
+
+from aisexec.host.guard_files import record_of
+from aisexec.services.base.programs import Clean, Resumed, Started
+from aisexec.version import VERSION
+from aisexec_guard import handover, protocol
+from aisexec_guard.codec import decode_report
+from aisexec_guard.executives import find_guard
+from tests.harness.wait import wait_until
+from tests.unit.host.test_programs import TIMEOUT, Service, shell
+
+pytestmark = pytest.mark.tier("ci")
+
+
+def test_busy_guard_gives_the_text_out_once(tmp_path):
+    first = Service(tmp_path)
+    first.renew(60, outlives=True)
+    first.programs.start(1, "web", shell("exec sleep 1000"))
+    assert first.next() == Started(1, "")
+    first.programs.keep("web", "key")
+    first.programs.leave_running()
+    first.programs.hand_over("beta is off")
+    first.programs.close()
+    second = Service(tmp_path)
+    second.die()
+    third = Service(tmp_path)
+    third.programs.close()
+    assert isinstance(second.first, Resumed)
+    assert isinstance(third.first, Resumed)
+    assert (second.programs.handed_over, third.programs.handed_over) == ("beta is off", "")
+    assert second.programs.guard_release() == VERSION
+
+
+def leave_idle_guard(directory):
+    first = Service(directory)
+    first.programs.hand_over("beta is off")
+    first.programs.close()
+    return first.programs._process
+
+
+def test_idle_guard_waits_for_the_next_executive_and_is_replaced(tmp_path):
+    old = leave_idle_guard(tmp_path)
+    second = Service(tmp_path)
+    second.programs.close()
+    assert second.programs.handed_over == "beta is off"
+    assert second.first == Clean("the guard has started")
+    assert old.wait(TIMEOUT) == 0
+
+
+def test_idle_guard_serves_an_executive_that_does_not_ask(tmp_path):
+    """That is a daemon of release 1.4.0, after a downgrade."""
+    old = leave_idle_guard(tmp_path)
+    sock, _ = find_guard(record_of(str(tmp_path)))
+    sock.settimeout(TIMEOUT)
+    with sock, sock.makefile("rb") as lines:
+        assert isinstance(decode_report(lines.readline()), Clean)
+        sock.shutdown(socket.SHUT_RDWR)
+    wait_until(lambda: old.poll() == 0, TIMEOUT, "the guard has dropped the text, and exits")
+
+
+@pytest.mark.parametrize(("seconds", "text"), [(1.0, "known"), (protocol.HANDOVER_TIMEOUT, "")])
+def test_text_expires(monkeypatch, seconds, text):
+    sent = []
+    kept = handover.Handover("9", sent.append)
+    monkeypatch.setattr(handover, "now", lambda: 0.0)
+    kept.handle(protocol.HandOver("known"), is_busy=False)
+    monkeypatch.setattr(handover, "now", lambda: seconds)
+    assert kept.is_waiting is bool(text)
+    kept.on_executive_connected()
+    kept.handle(protocol.Recall(), is_busy=False)
+    assert sent == [protocol.Recalled(text, "9", False)]
