@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from aisexec.config.explain import check_report, explain, protection_report, store_report, takeover_report
+from aisexec.config.failover_report import failover_report
 from aisexec.config.load import Loaded, load
 from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
 from aisexec.config.model import Effective
@@ -34,7 +35,7 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
                 print("To simulate failures with this configuration, run aisctl rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
-        print(explain(config), end="")
+        print(explain(config, failover_report(loaded.values, config, describe_resource)), end="")
         return ExitCode.OK
     return loaded, config
 

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from aisexec.config.amf.protection import unprotected_services
+from aisexec.config.failover_report import ring_loss
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
-from aisexec.config.types.lease_length import SPARE, STOPPING, lease_length, takeover_time
+from aisexec.config.types.failover_time import failover_times
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.totem.ticks import drop_time
 from aisexec_ipc.votes import TieBreaker, votes_needed
@@ -91,13 +92,13 @@ def store_report(loaded: Loaded, config: Effective) -> str:
     )
 
 
-def explain(config: Effective) -> str:
+def explain(config: Effective, takeover: Sequence[str] = ()) -> str:
     """Return the output of `aisexec --explain`: the nodes, each value with its source, and the resulting
-    timings.
+    timings. `takeover` has the lines of `failover_report`.
     """
     parts = [_cluster(config), _nodes(config), _numbers(config.derived), _consequences(config)]
     if config.amf.groups:
-        parts.append(_services(config))
+        parts.append(_services(config, takeover))
     if config.warnings:
         parts.append(["Warnings:", *(f"  {warning}" for warning in config.warnings)])
     return _printable("\n\n".join("\n".join(part) for part in parts) + "\n")
@@ -179,11 +180,12 @@ def _numbers(derived: Iterable[Derived]) -> list[str]:
 
 def _consequences(config: Effective) -> list[str]:
     totem = config.totem
-    recovery = totem.token + totem.consensus
+    times = failover_times(ring_loss(config))
+    recovery, vote = times.quorate, ", or the quorum device's vote" * (times.quorate > times.ring_formed)
     lines = [
         "Resulting behaviour with this node list:",
-        f"  detection: a failed node is detected after {totem.token:.3f} s (token)",
-        f"  recovery:  the others resume without it after at most {recovery:.3f} s (token + consensus)",
+        f"  detection: a failed node is detected after {times.detected:.3f} s (token)",
+        f"  recovery:  the others resume without it after {recovery:.3f} s (token + consensus{vote})",
         "  leaving:   a node that shuts down cleanly causes no timeout",
         f"  watchdog:  a timeout below {recovery:.0f} s plus the watchdog's update interval resets nodes"
         " during a normal recovery",
@@ -231,33 +233,14 @@ def _consequences(config: Effective) -> list[str]:
     return lines
 
 
-def _services(config: Effective) -> list[str]:
+def _services(config: Effective, takeover: Sequence[str]) -> list[str]:
     """Return the lines that list the services of amf.conf and their failover time."""
-    totem, amf = config.totem, config.amf
-    lease = lease_length(totem.token, totem.consensus)
+    amf = config.amf
     lines = [f"{_count(len(amf.instances), 'service')} in amf.conf:"]
     for group in amf.groups:
         nodes = " ".join(amf.units[unit].node or amf.units[unit].label for unit in group.units)
         lines.append(f"  {group.label}: {nodes}")
-    if not config.quorum.provider:
-        return [
-            *lines,
-            "  takeover:  immediately; without quorum, services may run twice during a network partition",
-        ]
-    if not config.nodes:
-        return [*lines, "  takeover:  without a nodelist, only after a shutdown, a fence or confirm-off"]
-    if causes := " and ".join(config.quorum.proof_needed_by):
-        lines.append(f"  takeover:  with {causes}, only after a shutdown, a fence or confirm-off")
-        if config.quorum.two_node and len(config.nodes) == 2:
-            lines.append(f"             or, with two_node_takeover, after {takeover_time(lease):.3f} s")
-        return lines
-    return [
-        *lines,
-        f"  takeover:  {takeover_time(lease):.3f} s after a node is lost: its lease lasts token + consensus +"
-        f" {SPARE:.0f} s, it has {STOPPING:.0f} s to stop, and clocks may drift",
-        "             later by its agents' stop timeouts, or by twice watchdog_timeout with self_fence",
-        "             immediately if the node shuts down cleanly or amf.fence has fenced it",
-    ]
+    return lines + [f"  {'' if place else 'takeover:':<11}{line}" for place, line in enumerate(takeover)]
 
 
 def _count(number: int, what: str) -> str:

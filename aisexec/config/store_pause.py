@@ -5,16 +5,16 @@ from __future__ import annotations
 from math import ceil
 from typing import Final, NamedTuple
 
+from aisexec.config.failover_report import ring_loss
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values
+from aisexec.config.types.failover_time import QNETD_WAIT, failover_times
 
 RESUME_TIME: Final = 1.0
 """Seconds allowed for a new ring to synchronise and to write its view to the disks."""
 FENCE_TIME: Final = 5.0
 """Seconds that a fence device is assumed to take. The configuration has only an upper limit."""
-QNETD_WAIT: Final = 1.2
-"""corosync-qnetd waits for a silent node for this multiple of the quorum device's timeout."""
 VOTE_TIME: Final = 1.0
 """Seconds allowed for corosync-qnetd to move its vote."""
 
@@ -44,23 +44,24 @@ class PatroniTimeouts(NamedTuple):
 
 def longest_pause(root: Values, config: Effective) -> Pause | None:
     """Return the pause after the loss of one node, or None if the store waits for that node."""
-    totem, quorum = config.totem, config.quorum
-    seconds, terms, saved = totem.token + totem.consensus, "token + consensus", 0.0
+    quorum, loss = config.quorum, ring_loss(config)._replace(awaits_lease=False)
+    allowed, terms, saved = RESUME_TIME, "token + consensus", 0.0
     if quorum.device is not None:
-        seconds = max(seconds, QNETD_WAIT * quorum.device.timeout / 1000) + VOTE_TIME
+        allowed += VOTE_TIME
         terms = f"the longer of {terms} and {QNETD_WAIT:g} x device timeout + {VOTE_TIME:g} s for the vote"
     if quorum.proof_needed_by:
         if not fence_topology(root)[0].is_configured:
             return None
         if quorum.two_node and len(config.nodes) == 2:
             delay = root.one("amf").value("fence_delay") / 1000
-            seconds, saved = seconds + delay, delay if root.one("kv").value("leader_key") else 0.0
+            loss = loss._replace(fence_delay=delay)
+            saved = delay if root.one("kv").value("leader_key") else 0.0
             terms += " + fence_delay"
-        seconds += FENCE_TIME
+        allowed += FENCE_TIME
         terms += f" + an assumed {FENCE_TIME:g} s for the fence device"
     elif quorum.device is None and len(config.nodes) <= 2:
         return None
-    seconds += RESUME_TIME
+    seconds = failover_times(loss).released + allowed
     return Pause(seconds, f"{terms} + {RESUME_TIME:g} s to resume", seconds - saved)
 
 

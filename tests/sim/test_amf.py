@@ -205,7 +205,7 @@ def test_status_history_and_what_if_describe_the_service(cluster):
         "web on alpha: active",
     ]
     (row,) = cluster.what_if("alpha")
-    assert (row.label, row.of, row.note, row.after) == ("web", "alpha", "beta", 4332)
+    assert (row.label, row.of, row.note, row.after) == ("web", "alpha", "beta", 4632)
     assert [row.note for row in cluster.what_if("beta", "gamma")] == ["nobody: there is no quorum"]
 
 

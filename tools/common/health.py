@@ -63,6 +63,4 @@ def takeover_delay(row: amf_admin.Row) -> str:
     if not row.nodeid:
         return ""
     seconds = f"{row.after / 1000:.1f} s"
-    if row.presence == Release.FENCE:
-        return f"{seconds} + fencing" if row.after else "fencing"
-    return seconds
+    return f"{seconds} + fencing" if row.presence == Release.FENCE else seconds

@@ -176,6 +176,12 @@ class Result:
     """
     services: dict[str, str] = field(default_factory=dict)
     """The service that each resource or instance of the input has become part of."""
+    nodes: tuple[str, ...] = ()
+    """The names of the nodes, if the input has them."""
+    fence_delay: float | None = None
+    """The seconds of `fence_delay`, or None if there is no fence device."""
+    failover: tuple[str, ...] = ()
+    """The lines of the report that say how long a failover takes."""
 
     @property
     def remarks(self) -> list[Finding]:
@@ -201,6 +207,7 @@ class Result:
             "services": self.services,
             "left_out": list(self.left_out),
             "notes": list(self.notes),
+            "failover": list(self.failover),
             "report": [one.as_json() for one in self.findings],
         }
 

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import re
 import sys
+from dataclasses import replace
 from typing import Final
 
+from aisexec.config.machine import describe_resource
 from aisexec_tools.importing import pacemaker_forms
 from aisexec_tools.importing.accounting import Outcome, Result, Verdict
+from aisexec_tools.importing.failover import failover_lines
 from aisexec_tools.importing.keepalived import import_keepalived
 from aisexec_tools.importing.reading import UnreadableError, read, visible
 from aisexec_tools.importing.translation import translate_cib
@@ -25,11 +28,12 @@ def convert(path: str) -> Result:
     """Convert a file, or standard input for "-". Raise ConversionError."""
     name = "standard input" if path == "-" else path
     try:
-        return translate(read(path), name)
+        result = translate(read(path), name)
     except OSError as error:
         raise ConversionError(f"{path}: {error.strerror}") from None
     except UnreadableError as error:
         raise ConversionError(str(error.problem(name))) from None
+    return replace(result, failover=failover_lines(result, describe_resource))
 
 
 def translate(text: str, name: str) -> Result:
@@ -49,6 +53,7 @@ def print_amf(result: Result) -> None:
 def report(result: Result, *, is_complete: bool = False) -> list[str]:
     """Return the lines of the report: the findings that need attention, or all of them, and a summary."""
     lines = [str(one) for one in (result.findings if is_complete else result.remarks)]
+    lines += result.failover
     if result.corosync:
         lines.append("The services need the fence settings for corosync.conf; see the top of the output.")
     if result.left_out:

@@ -6,8 +6,10 @@ The texts are for operators, so they use none of the design's terms.
 from __future__ import annotations
 
 from collections.abc import Set
+from math import inf
 from typing import Final
 
+from aisexec.config.types.failover_time import Loss
 from aisexec.icmap import text, u32
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
@@ -197,8 +199,32 @@ class Explanations:
         may_fence = is_enough and not (absence.wait.is_cut_off or facts.services.is_in_maintenance(nodeid))
         return Release.FENCE if may_fence else Release.OPERATOR
 
-    def takeover_time(self, nodeid: int, stop_time: float | None) -> float:
-        """Return the seconds from the loss of a member to the release of a service, without a fence."""
-        absence = judge(self._facts, wait_for_member(self._facts, nodeid, 0.0))
-        is_single = stop_time is not None and not absence.wait.times.reset_ms
-        return absence.wait.until + (stop_time or 0.0) if is_single else absence.services_end
+    def loss_of(self, nodeid: int, lost: Set[int], target: int, stop_time: float | None, digest: int) -> Loss:
+        """Return what decides when `target` may start a service of a node, if the `lost` members fail now.
+
+        `stop_time` is that of the service, or None for the node's slowest. For `digest`, see `stopped_at`.
+        """
+        context, facts, charters = self._context, self._facts, self._facts.memory.charters
+        survivors = frozenset(context.members) - lost
+        keys = (f"runtime.config.totem.{name}" for name in ("token", "consensus", "hold"))
+        token, consensus, hold = (context.map.number(key) / 1000 for key in keys)
+        loss = Loss(token, consensus, hold, len(survivors), awaits_lease=False)
+        if not context.options.votequorum:
+            return loss
+        loss = loss._replace(device_timeout=max(one.device_ms for one in charters.each) / 1000)
+        absence = self._if_lost(nodeid)
+        if Use.SERVICES in absence.needs_proof:
+            loss = loss._replace(fence_delay=self._fences.race_delay(target, nodeid))
+            absence = judge(facts, absence.wait._replace(is_cut_off=True))
+            # After a fence that leaves the node running, its lease still has to expire.
+            if Use.SERVICES in absence.needs_proof or self._fences.fencing.config.always_powers_off(nodeid):
+                return loss
+        seconds = inf if stop_time is None else stop_time
+        stopped_at = Decision(absences={nodeid: absence}).stopped_at(nodeid, seconds, digest)
+        return loss._replace(
+            needs_device=not charters.is_majority(survivors, with_device=False),
+            awaits_lease=True,
+            lease=charters.awaited_lease,
+            stop_time=stopped_at - absence.wait.until,
+            reset_time=absence.wait.times.reset_ms / 1000,
+        )

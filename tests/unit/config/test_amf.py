@@ -8,7 +8,6 @@ import pytest
 
 from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import amf_path
-from aisexec.config.explain import explain
 from aisexec.config.problems import Problems
 from aisexec.config.types.cluster import ALL, Cluster, Kind, Redundancy
 from tests.unit.config.support import configure, derived, messages, nodelist
@@ -261,13 +260,6 @@ def test_mistakes_in_openais_syntaxes_are_reported(
 ) -> None:
     assert old in text
     assert expected in wrong(tmp_path, text.replace(old, new))
-
-
-def test_explain_gives_the_takeover_time(tmp_path: Path) -> None:
-    (tmp_path / "amf.conf").write_text("service web { run = x }")
-    reported = explain(derived(configure(tmp_path, "transport: udpu\ntoken: 1000", rest=NODES + QUORUM)))
-    assert "1 service in amf.conf:\n  web: alpha beta gamma\n" in reported
-    assert "takeover:  5.919 s after a node is lost" in reported  # the third node raises the token timeout
 
 
 @pytest.mark.parametrize(

@@ -559,7 +559,7 @@ def test_explain_names_the_source_of_each_number(tmp_path: Path) -> None:
     assert f"60 ms           {path}:5" in text
     assert "8340 ms         1.2 * token" in text
     assert "detected after 6.950 s (token)" in text
-    assert "after at most 15.290 s (token + consensus)" in text
+    assert "after 15.290 s (token + consensus)" in text
     assert "1  192.0.2.1    <- this node" in text
     assert "each further node adds 0.650 s to detection and 1.430 s to recovery" in text
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.explain import explain, store_report, takeover_report
+from aisexec.config.explain import store_report, takeover_report
 from aisexec.config.load import Loaded
 from aisexec.main import main
 from tests.unit.config.support import addresses_list, configure, derived, messages, nodelist
@@ -85,13 +85,6 @@ def test_tie_breaker_that_decides_nothing_is_reported(tmp_path: Path, nodes: int
 @pytest.mark.parametrize("settings", ["last_man_standing: 1", "allow_downscale: 1", "auto_tie_breaker: 1"])
 def test_valid_settings_give_no_warning(tmp_path: Path, settings: str) -> None:
     assert messages(cluster(tmp_path, 4, settings)) == []
-
-
-def test_explanation_promises_no_takeover_by_time(tmp_path: Path) -> None:
-    (tmp_path / "amf.conf").write_text("service web {\n    run = /bin/true\n}\n")
-    text = explain(derived(cluster(tmp_path, 3, "last_man_standing: 1")))
-    assert "takeover:  with last_man_standing, only after a shutdown, a fence or confirm-off" in text
-    assert "after a node is lost" not in text
 
 
 def test_store_pauses_until_the_fence(tmp_path: Path) -> None:

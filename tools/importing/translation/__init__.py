@@ -39,7 +39,8 @@ DEFAULTS: Final = (
     " the link of every address.",
     "no-quorum-policy: a partition without quorum stops its services when its lease expires, and not at"
     " once.",
-    "Without fencing, a failover waits for the lost node's lease, and two nodes need a quorum device for it.",
+    "Without fencing, a failover waits for the lost node's lease and then for the stop timeouts of its"
+    " agents, and two nodes need a quorum device for it. 'aisexec --explain' shows the times.",
 )
 """How aisexec differs from Pacemaker's defaults."""
 
@@ -64,6 +65,8 @@ def translate_cib(root: Element, file: str) -> Result:
         tuple(block.name for block in cluster.draft.blocks if block.word == "service" and block.left_out),
         DEFAULTS,
         {primitive.name: block.name for one in resources.all for primitive, block in one.services.items()},
+        tuple(cluster.nodes),
+        fencing.delay,
     )
 
 

@@ -12,6 +12,7 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.cluster import Cluster
 from aisexec_tools.importing.accounting import Element, Finding, Outcome, account, plain
 from aisexec_tools.importing.reading import UnreadableError
 from aisexec_tools.importing.translation.values import NAME
@@ -20,6 +21,8 @@ WIDTH: Final = 110
 
 ROUNDS_MAX: Final = 20
 """How often the daemon's parser may find further errors before the import gives up."""
+
+ANY_NODES: Final = ("node 1", "node 2", "node 3")
 
 RELATIONS: Final = ("with", "after", "apart", "prefer_apart", "node_checks")
 """The keys that name other blocks."""
@@ -94,7 +97,8 @@ class Draft:
             self._leave_out_dependants()
             lines = [(line, block) for block in self.blocks for line in _text(block)]
             text = "".join(f"{line}\n" for line, _ in lines)
-            errors = self._errors(text)
+            errors = Problems()
+            build(text, self.nodes, errors)
             if not errors.errors:
                 return text
             for problem in errors.errors:
@@ -127,13 +131,12 @@ class Draft:
                     block.left_out = f"it depends on {lost.name}, which is not converted"
                     pending.append(block)
 
-    def _errors(self, text: str) -> Problems:
-        # Without nodes in the input no line names one, so any three serve for the check.
-        names = self.nodes or ("node 1", "node 2", "node 3")
-        problems = Problems()
-        nodes = [Node(number, name, name) for number, name in enumerate(names, start=1)]
-        build_cluster(parse(text.encode(), "amf.conf", problems), nodes, problems)
-        return problems
+
+def build(text: str, names: Sequence[str], problems: Problems) -> Cluster:
+    """Return an amf.conf as the daemons of these nodes would read it."""
+    # Without nodes in the input no line names one, so any three serve.
+    nodes = [Node(number, name, name) for number, name in enumerate(names or ANY_NODES, start=1)]
+    return build_cluster(parse(text.encode(), "amf.conf", problems), nodes, problems)
 
 
 def _reads_back(line: Line) -> bool:

@@ -11,6 +11,7 @@ from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
 from aisexec.config.limits import LINE_LENGTH_MAX
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
+from aisexec.services.fencing.fencer import FENCE_DELAY_MS
 from aisexec_tools.importing.accounting import Element, Outcome
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster
@@ -244,6 +245,12 @@ class Fencing:
         if not found:
             level.refuse("it applies to no known node")
         return found
+
+    @property
+    def delay(self) -> float | None:
+        """The seconds of `fence_delay` with these settings, or None if there is no device."""
+        longest = max(self._delays)
+        return (longest if longest >= SHORTEST_FENCE_MS else FENCE_DELAY_MS) / 1000 if self._devices else None
 
     def text(self, *, hides_secrets: bool = False) -> str:
         """Return the sections for corosync.conf, or "" if there is no device."""

@@ -368,6 +368,20 @@ class NetworkFault(NamedTuple):
     """For a partition, the side of each node."""
 
 
+class Forecast(NamedTuple):
+    """What `what-if` has said about a service on the node `observer`, just before the node `lost` failed."""
+
+    at: float
+    observer: Incarnation
+    lost: int
+    service: str
+    seconds: float
+    slowness: float
+    """The seconds that the simulated network, arbiter and fence devices may add."""
+    until: float
+    """When the fault ends."""
+
+
 @dataclass
 class History:
     """All records of one run, and the parameters needed to interpret them."""
@@ -384,6 +398,9 @@ class History:
     pauses: list[tuple[float, float, int]] = field(default_factory=list)
     """The periods in which a running node was paused, as (begin, end, nodeid)."""
     network_faults: list[NetworkFault] = field(default_factory=list)
+    disturbances: list[tuple[float, float]] = field(default_factory=list)
+    """In a run with AMF, the period for which each step of the plan acts."""
+    forecasts: list[Forecast] = field(default_factory=list)
     drift: float = 0.0
     """The most by which a node's clock runs fast or slow, as a fraction."""
     early_consensus: bool = False

@@ -14,6 +14,7 @@ from aisexec_tools.sim.cluster.network import Fault, Network
 from aisexec_tools.sim.plans.plan import SERVICE_VERBS, Plan, PlanError, Step, check_argument, parameters
 from aisexec_tools.sim.programs.program import Program
 from aisexec_tools.sim.services.amf.cluster import EDITIONS, edited
+from aisexec_tools.sim.services.amf.forecasts import note_step
 from aisexec_tools.sim.services.registry import PROGRAMS
 
 FACTOR_MIN = 0.2
@@ -55,6 +56,8 @@ class StepRunner:
 
     def _do(self, step: Step, action: Callable[[], None]) -> None:
         self.network.mark(None, "work" if step.verb in _WORK else "fault", str(step).split(" ", 1)[1])
+        if "amf" in self.network.services:
+            note_step(self.network, self.plan, step)
         action()
 
     def do(self, step: Step) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from aisexec.config.types.cluster import Component, Group, Unit
+from aisexec.config.types.failover_time import failover_times
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
+from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -226,6 +228,11 @@ def _amf_stop_not_awaited() -> Patches:
 @mutation("amf-watchdog-always-fed", "a node feeds its watchdog without a lease", "failover replicas")
 def _amf_watchdog_always_fed() -> Patches:
     return [(SelfFencing, "_objection", lambda self: "")]
+
+
+@mutation("amf-vote-not-predicted", "what-if leaves out the wait for the device's vote", "failover time")
+def _amf_vote_not_predicted() -> Patches:
+    return [(what_if, "failover_times", lambda loss: failover_times(loss._replace(needs_device=False)))]
 
 
 @mutation("amf-running-is-healthy", "every service that has been started counts as healthy", "true status")

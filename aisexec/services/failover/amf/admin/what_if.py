@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Set
 from copy import copy
-from typing import Final
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Instance, Unit
+from aisexec.config.types.failover_time import failover_times
+from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.table.preferences import decide
@@ -21,6 +24,14 @@ ROUNDS_MAX: Final = 8
 """The most times that all groups are planned. It takes several if services displace others."""
 
 
+class Move(NamedTuple):
+    """A service that would leave the unit `source`. `target` is None if no other unit would get it."""
+
+    row: Row
+    source: Unit
+    target: Unit | None
+
+
 def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) -> Iterator[Row]:
     """Yield a row for each service that would have to move or stop if the `lost` nodes failed."""
     cluster, may_act = table.cluster, health.may_act_without(lost)
@@ -31,38 +42,55 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         return
     groups = sorted(cluster.groups, key=lambda group: table.ties.order[group.number])
     then = _plan_without(table, groups, lost if may_act else table.present)
-    for instance in (cluster.instances[number] for group in groups for number in group.instances):
+    moves = list(_moves(table, groups, then))
+    if not may_act:
+        yield from (move.row._replace(note="nobody: there is no quorum") for move in moves)
+        return
+    # Rule START: a takeover waits for every absent node, and not only for the one that ran the service.
+    awaited = sorted({*lost, *takeover.ledger.decision.awaited(Use.SERVICES)})
+    releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
+    seconds = _seconds(table, takeover, moves, lost, awaited)
+    for row, source, target in moves:
+        nodeid = max(awaited, key=lambda one: (releases[one], one == source.nodeid), default=source.nodeid)
+        release = releases.get(nodeid, Release.TIME)
+        if target is None:
+            yield row._replace(note="nobody")
+        elif table.is_in_maintenance(target.nodeid):
+            yield row._replace(note=f"nobody: {target.label} is in maintenance")
+        elif release is Release.OPERATOR:
+            note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
+            yield row._replace(note=f"{note}; then {target.label}", presence=release)
+        else:
+            after = round(1000 * seconds[source.group])
+            yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+
+
+def _moves(table: Table, groups: list[Group], then: Plan) -> Iterator[Move]:
+    """Yield each active assignment that the plan `then` lacks, with the unit that gets it instead."""
+    for instance in (table.cluster.instances[number] for group in groups for number in group.instances):
         old, new = _actives(table, table.plan, instance), _actives(table, then, instance)
-        added = [unit for unit in new if unit not in old]
+        added = (unit for unit in new if unit not in old)
         for source in (unit for unit in old if unit not in new):
             row = Row(Entity.INSTANCE, instance.name, instance.label, source.label)
-            if not added:
-                yield row._replace(note="nobody" if may_act else "nobody: there is no quorum")
-            elif table.is_in_maintenance((target := added.pop(0)).nodeid):
-                yield row._replace(note=f"nobody: {target.label} is in maintenance")
-            else:
-                yield _with_release(row, source, target, lost, health, takeover, table)
+            yield Move(row, source, next(added, None))
 
 
-def _with_release(
-    row: Row, source: Unit, target: Unit, lost: Set[int], health: Observer, takeover: Takeover, table: Table
-) -> Row:
-    """Rule START: a takeover waits for every absent node, and not only for the one that ran the service."""
-    ledger = takeover.ledger
-    awaited = sorted({*lost, *ledger.decision.awaited(Use.SERVICES)}, key=lambda n: (n != source.nodeid, n))
-    nodeid = max(awaited, key=health.release_of, default=source.nodeid)
-    release = health.release_of(nodeid)
-    if release is Release.OPERATOR:
-        note = f"nobody until {ledger.fences.name_of(nodeid)} is confirmed off; then {target.label}"
-        return row._replace(note=note, presence=release)
-    if release is Release.FENCE:
-        seconds = ledger.fences.race_delay(target.nodeid, nodeid)
-    else:
-        units = {one: table.ties.units.get((source.group, one)) for one in lost} | {source.nodeid: source}
-        stops = {one: takeover.stop_times.of_unit(unit) if unit else 0.0 for one, unit in units.items()}
-        seconds = max(ledger.explain.takeover_time(one, stop) for one, stop in stops.items())
-    after = round(1000 * seconds)
-    return row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+def _seconds(
+    table: Table, takeover: Takeover, moves: list[Move], lost: Set[int], awaited: list[int]
+) -> dict[int, float]:
+    """Return the longest time from the failure to the start of each group that moves."""
+    stop_times, explain = takeover.stop_times, takeover.ledger.explain
+    digests = {nodeid: stop_times.digest(nodeid) for nodeid in awaited}
+    own: dict[int, float] = {}
+    for _, source, target in moves:
+        if target is None:
+            continue
+        for nodeid in awaited:
+            unit = source if nodeid == source.nodeid else table.ties.units.get((source.group, nodeid))
+            stop_time = 0.0 if unit is None else stop_times.of_unit(unit)
+            loss = explain.loss_of(nodeid, lost, target.nodeid, stop_time, digests[nodeid])
+            own[source.group] = max(own.get(source.group, 0.0), failover_times(loss).at_most)
+    return defaultdict(float, with_awaited(table.cluster, own))
 
 
 def _actives(table: Table, plan: Plan, instance: Instance) -> list[Unit]:

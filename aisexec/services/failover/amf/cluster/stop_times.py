@@ -1,8 +1,4 @@
-"""How long the services of a node may take to stop after its lease has expired.
-
-The guard kills processes, removes addresses and shuts file systems down at once. Only an OCF agent's stop
-action takes time: the step's `stop` timeout, or else the one in the agent's metadata.
-"""
+"""How long the services of a node may take to stop after its lease has expired."""
 
 from __future__ import annotations
 
@@ -10,21 +6,12 @@ import zlib
 from collections.abc import Callable
 from functools import partial
 
-from aisexec.config.types.cluster import Component, Kind, Unit
+from aisexec.config.types.cluster import Component, Unit
+from aisexec.config.types.stop_time import agents_of, node_stop_stages, unit_stop_time
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.environment import Host
-
-
-def _agents(unit: Unit) -> list[Component]:
-    return [one for one in unit.components if one.kind is Kind.AGENT]
-
-
-def _stops_last(unit: Unit) -> bool:
-    """Return True if the guard runs a command of this unit only after those of all other units."""
-    commands = (one for one in unit.components if one.kind not in (Kind.ADDRESS, Kind.MOUNT))
-    return any(one.carries or one.kind is Kind.CLEANUP for one in commands)
 
 
 class StopTimes:
@@ -62,7 +49,7 @@ class StopTimes:
         for number in self._requests.values():
             host.dispatcher.cancel(number)
         self._requests, self._of_nodes = {}, {}
-        agents = (one for unit in self._status.table.cluster.units for one in _agents(unit))
+        agents = (one for unit in self._status.table.cluster.units for one in agents_of(unit))
         for path, agent in {one.instantiate[0]: one for one in agents if not one.times.terminate}.items():
             action = ocf.Action("meta-data", ocf.METADATA_TIMEOUT)
             variables = host.context.machine.agent_environment
@@ -96,14 +83,8 @@ class StopTimes:
 
     def stages(self, nodeid: int) -> tuple[float, float]:
         """Return the seconds for a node's ordinary agents, and for the storage agents that stop last."""
-        table, first, last, in_turn = self._status.table, 0.0, 0.0, 0.0
-        for unit in (one for one in table.cluster.units if one.nodeid == nodeid):
-            own = sum(self._timeout(one) for one in _agents(unit) if not one.carries)
-            first = max(first, own)
-            last = max(last, sum(self._timeout(one) for one in _agents(unit) if one.carries))
-            if unit.group in table.ties.needed or table.cluster.groups[unit.group].needs:
-                in_turn += own
-        return max(first, in_turn), last
+        table = self._status.table
+        return node_stop_stages(table.cluster, table.ties.needed, nodeid, self._timeout)
 
     def digest(self, nodeid: int) -> int:
         """Return a checksum, never zero, of what `of_unit` says about the units of a node."""
@@ -112,12 +93,5 @@ class StopTimes:
         return zlib.crc32(ascii(times).encode()) or 1
 
     def of_unit(self, unit: Unit) -> float | None:
-        """Return the seconds in which a unit stops, or None if only its node's time is certain.
-
-        Only that node knows the metadata of its own agents, and it announces one time for all of them.
-        """
-        agents = _agents(unit)
-        has_dependents = bool(agents) and unit.group in self._status.table.ties.needed
-        if has_dependents or _stops_last(unit) or not all(one.times.terminate for one in agents):
-            return None
-        return sum(one.times.terminate for one in agents)
+        """Return the seconds in which a unit stops, or None if only its node's time is certain."""
+        return unit_stop_time(unit, self._status.table.ties.needed)

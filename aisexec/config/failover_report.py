@@ -1,0 +1,125 @@
+"""The failover times of a configuration that is not running, for `aisexec --explain` and the import."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache
+from typing import Final
+
+from aisexec.config.fence_keys import fence_topology
+from aisexec.config.model import Effective
+from aisexec.config.schema import Values
+from aisexec.config.types.cluster import Cluster, Component
+from aisexec.config.types.failover_time import Loss, failover_times
+from aisexec.config.types.stop_time import node_stop_stages, unit_stop_time, with_awaited
+from aisexec.services.corosync.watchdog.engine import RESET_FACTOR
+from aisexec.services.failover.amf.drivers.ocf import with_agent_timeouts
+from aisexec_ipc.health import abbreviate
+
+Describe = Callable[[str], str]
+"""Returns the metadata of the OCF agent with this path. Raises ValueError if it has none."""
+
+TIMES_MAX: Final = 8
+"""The most different times that a report lists. The fastest services share the last line."""
+
+
+def ring_loss(config: Effective) -> Loss:
+    """Return the loss of the node with the most votes, as far as Totem and the quorum device decide it."""
+    totem, device, count = config.totem, config.quorum.device, len(config.nodes)
+    loss = Loss(totem.token, totem.consensus, totem.hold, count - 1 if count else 2)
+    if device is None:
+        return loss
+    votes = [node.votes for node in config.nodes]
+    is_majority = 2 * (sum(votes) - max(votes, default=0)) > sum(votes) + device.votes
+    return loss._replace(device_timeout=device.timeout / 1000, needs_device=not is_majority)
+
+
+def failover_report(root: Values, config: Effective, describe: Describe) -> list[str]:
+    """Return the lines of `aisexec --explain` that say how long each service takes to fail over."""
+    quorum, section, loss = config.quorum, root.one("amf"), ring_loss(config)
+    if not quorum.provider:
+        lines = takeover_lines(loss._replace(awaits_lease=False), config.amf, describe)
+        return [*lines, "without quorum, services may run twice during a network partition"]
+    if len(config.nodes) == 1:
+        return ["none, because there is no other node"]
+    is_pair = quorum.two_node and len(config.nodes) == 2
+    needs_proof = bool(quorum.proof_needed_by) or not config.nodes
+    by_time = not needs_proof or (is_pair and section.value("two_node_takeover") == "yes")
+    topology, targets = fence_topology(root)
+    levels = []
+    for target in targets:
+        with suppress(ValueError):  # check_fence reports it
+            levels += topology.levels(target)
+    cut_power = [any(device.cuts_power for device in level) for level in levels]
+    is_required = bool(levels) and section.value("fence_required") != "no"
+    self_fences = section.value("self_fence") == "yes"
+    if needs_proof and (is_required or not by_time):
+        if not any(cut_power):
+            cause = f"with {' and '.join(quorum.proof_needed_by)}" if config.nodes else "without a nodelist"
+            return [f"{cause}, only after a shutdown, a fence or confirm-off"]
+        delay = section.value("fence_delay") / 1000 if is_pair else 0.0
+        loss = loss._replace(fence_delay=delay, awaits_lease=False)
+    elif self_fences:
+        loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
+    elif is_required:
+        loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
+    return [*takeover_lines(loss, config.amf, describe), "immediately if the node shuts down cleanly"]
+
+
+def takeover_lines(loss: Loss, cluster: Cluster, describe: Describe) -> list[str]:
+    """Return a line for each different failover time, with its services and what they wait for."""
+    stop_times = _stop_times(cluster, describe) if loss.awaits_lease and not loss.reset_time else {}
+    listed = sorted({stop_times.get(group.number, 0.0) for group in cluster.groups}, reverse=True)[:TIMES_MAX]
+    names: dict[float, list[str]] = {seconds: [] for seconds in reversed(listed)}
+    for group in cluster.groups:
+        names[max(listed[-1], stop_times.get(group.number, 0.0))].append(group.label)
+    return [_line(loss._replace(stop_time=seconds), some) for seconds, some in names.items()]
+
+
+def _line(loss: Loss, names: list[str]) -> str:
+    time = f"{failover_times(loss).at_most:.1f} s{'' if loss.fence_delay is None else ' + fencing'}"
+    *others, last = _waits(loss)
+    waits = f"{', '.join(others)} and {last}" if others else last
+    return f"{abbreviate(names)}: at most {time} after a node fails, waiting for {waits}"
+
+
+def _waits(loss: Loss) -> Iterator[str]:
+    yield "the new membership"
+    if loss.device_timeout:
+        yield "the quorum device's vote"
+    if loss.fence_delay:
+        yield f"{loss.fence_delay:g} s of fence_delay"
+    if loss.awaits_lease:
+        yield "the node's lease"
+    if loss.reset_time:
+        yield f"{loss.reset_time:g} s for its watchdog"
+    elif loss.stop_time:
+        yield f"{loss.stop_time:g} s of stop timeouts"
+
+
+def _stop_times(cluster: Cluster, describe: Describe) -> dict[int, float]:
+    """Return the stop timeouts for which each group waits, after the loss of the node that is worst for it.
+    """
+    needed = {number for group in cluster.groups for number in group.needs}
+
+    @cache
+    def metadata(path: str) -> str:
+        try:
+            return describe(path)
+        except ValueError:
+            return ""
+
+    def timeout(agent: Component) -> float:
+        described = "" if agent.times.terminate else metadata(agent.instantiate[0])
+        return with_agent_timeouts(agent, described).times.terminate
+
+    @cache
+    def of_node(nodeid: int) -> float:
+        return sum(node_stop_stages(cluster, needed, nodeid, timeout))
+
+    own = dict.fromkeys((group.number for group in cluster.groups), 0.0)
+    for unit in cluster.units:
+        seconds = unit_stop_time(unit, needed)
+        own[unit.group] = max(own[unit.group], of_node(unit.nodeid) if seconds is None else seconds)
+    return with_awaited(cluster, own)

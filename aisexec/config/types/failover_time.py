@@ -1,0 +1,73 @@
+"""Predicts how long a failover takes. `what-if`, `--explain`, the import and the manual all ask here.
+
+Nothing is decided here. The simulator's checker "failover time" compares the result with what the nodes do.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from aisexec.config.types.lease_length import lease_length, takeover_time
+
+QNETD_WAIT: Final = 1.2
+"""corosync-qnetd waits for a silent node for this multiple of the quorum device's timeout.
+
+The device sends a heartbeat after 0.8 timeouts, and the server gives it up after 1.5 heartbeats.
+"""
+
+MESSAGE_TIME: Final = 0.3
+"""Seconds allowed on a local network for the messages that form a ring, move a vote and assign a service."""
+
+
+class Loss(NamedTuple):
+    """All that decides how long a failover from a lost node takes. Times are in seconds."""
+
+    token: float
+    consensus: float
+    hold: float = 0.0
+    survivors: int = 1
+    """The number of members that remain."""
+    device_timeout: float = 0.0
+    """The timeout of the quorum device, or 0 without one."""
+    needs_device: bool = False
+    """True if the survivors are a majority only with the device's vote."""
+    fence_delay: float | None = None
+    """How long the survivors wait before they fence the node, or None if the failover needs no fence."""
+    awaits_lease: bool = True
+    """False if a fence powers the node off, and without a quorum provider."""
+    lease: float | None = None
+    """The lease that the nodes have agreed on, by default the one that these timeouts call for."""
+    stop_time: float = 0.0
+    """The stop timeouts that the service has to wait for."""
+    reset_time: float = 0.0
+    """The time by which the node's watchdog has reset it. Unless it is 0, it replaces `stop_time`."""
+
+
+class FailoverTimes(NamedTuple):
+    """The stages of a failover, in seconds. All but `at_most` count from the last token of the old ring."""
+
+    detected: float
+    ring_formed: float
+    quorate: float
+    """When the new ring may act, for which it needs the quorum device's answer."""
+    released: float
+    """When the service may start. The time that a fence device itself takes comes on top."""
+    at_most: float
+    """The longest time from the failure itself to the start of the service, again without a fence device's.
+    """
+
+
+def failover_times(loss: Loss) -> FailoverTimes:
+    """Return the stages of a failover after one node of a settled cluster has stopped responding."""
+    ring_formed = loss.token + loss.consensus
+    released = quorate = max(ring_formed, QNETD_WAIT * loss.device_timeout)
+    if loss.fence_delay is not None:
+        released += loss.fence_delay
+    if loss.awaits_lease:
+        lease = lease_length(loss.token, loss.consensus) if loss.lease is None else loss.lease
+        # Rule RELEASE: the lost node may have renewed its lease until the device voted for the new ring.
+        begin = quorate if loss.needs_device else 0.0
+        released = max(released, begin + takeover_time(lease) + (loss.reset_time or loss.stop_time))
+    # One survivor of an idle ring may hold the token through the failure, and then pass it to another.
+    last_token = loss.hold if loss.survivors > 1 else 0.0
+    return FailoverTimes(loss.token, ring_formed, quorate, released, last_token + released + MESSAGE_TIME)
