@@ -79,6 +79,7 @@ def test_time_holds_wherever_the_token_is(cluster: str, fault: str, at: float) -
 @pytest.mark.tier("all")
 def test_survivors_that_hold_nothing_may_have_the_token_after_the_failure() -> None:
     settings = replace(FAST, token=3.65, consensus=4.38, token_retransmit=0.869, hold=0.685)
+    settings = replace(settings, seqno_unchanged_const=3)
     keys = {"runtime.config.totem.hold": u32(685)}
     cluster = Failover("service web {\n run = /bin/web\n nodes = gamma alpha\n}\n", 3, keys, settings).start()
     assert cluster.runs("web", "gamma")
