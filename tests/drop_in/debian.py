@@ -22,6 +22,7 @@ OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
     "patroni": "postgresql patroni",
+    "nginx": "openssh-server nginx curl python3 logrotate",
     "fresh": "openssh-server iputils-ping",
 }
 """The packages installed on each kind of machine."""
