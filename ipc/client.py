@@ -190,7 +190,8 @@ def _refusal_text(service: str, code: int) -> str:
     if code == errno.EACCES:
         return (
             f"uid {os.getuid()} gid {os.getgid()} may not use service {service!r}: "
-            f"add uidgid {{ uid: {os.getuid()} }} to corosync.conf or a file in uidgid.d, or run as root"
+            f"add uidgid {{ uid: {os.getuid()} }} to corosync.conf or a file in uidgid.d,"
+            " with the key on its own line, or run as root"
         )
     if code == errno.EAGAIN:
         return f"service {service!r} is not ready, the daemon is forming its first membership: try again"

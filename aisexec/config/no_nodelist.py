@@ -37,7 +37,10 @@ def check_without_nodelist(root: Values, problems: Problems) -> None:
         problems.error(totem.where_of("transport"), what, f"{add_nodelist}; or remove the key")
     members = _members(interface)
     if transport == "udpu" and not members:
-        write = "add member { memberaddr: ADDRESS } to section interface for every node, or a nodelist"
+        write = (
+            "add member { memberaddr: ADDRESS } to section interface for every node, with the key on its own"
+            " line, or a nodelist"
+        )
         problems.error(totem.where_of("transport"), "transport udpu has no addresses to send to", write)
     if transport == "udp" and members:
         what = "member sections have no effect with transport udp"

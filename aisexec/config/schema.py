@@ -28,8 +28,8 @@ MANY_KEYS = "___many___"
 OLD_SECTIONS = {
     "aisexec": "it set the user and group in corosync 1.x; use section uidgid to admit other users",
     "event": "the OpenAIS event settings are not supported; use section evt",
-    "logging.logger": "subsystems are now configured by logger_subsys { subsys: NAME }",
-    "network": "write totem { version: 2 } with an interface section and a nodelist instead",
+    "logging.logger": "subsystems are now configured by logger_subsys sections, with 'subsys: NAME'",
+    "network": "write 'version: 2' in section totem, with an interface section and a nodelist, instead",
     "nozzle": "the network device over knet is not supported",
     "service": "it starts nothing since corosync 2; start Pacemaker with 'systemctl enable --now pacemaker'",
 }

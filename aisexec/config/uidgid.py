@@ -83,7 +83,8 @@ def _from_file(path: str, admitted: UidGid, problems: Problems) -> None:
     root, found = parse(data, path)
     problems.found.extend(found.found)
     for item in root.items:
-        problems.error(item.where, f"{item.key!r} outside of a section", "write uidgid { uid: NAME }")
+        write = "write uidgid { uid: NAME }, with the key on its own line"
+        problems.error(item.where, f"{item.key!r} outside of a section", write)
     for section in root.sections:
         if section.name != "uidgid":
             problems.error(section.where, f"section {section.name!r} in uidgid.d", "only uidgid is allowed")

@@ -448,8 +448,9 @@ class Executive(NodeState):
         key = f"denied {uid}:{gid}"
         if self._log_limit.allow(key, self.now) is not None:
             advice = (
-                f"To allow it, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d and"
-                f" reload, or run `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
+                f"To allow it, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d, with the"
+                " key on its own line, and reload. Or run"
+                f" `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
             )
             if rights:
                 advice = f"The rights section grants this user only: {', '.join(sorted(rights))}."
