@@ -20,7 +20,14 @@ from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.host.machine import AGENTS_COMMANDS
-from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER, Command, Mount, ProgramEvent, Resumed
+from aisexec.services.base.programs import (
+    RELEASE_WITHOUT_HANDOVER,
+    Command,
+    GuardLost,
+    Mount,
+    ProgramEvent,
+    Resumed,
+)
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.version import VERSION
 from aisexec_guard import protocol
@@ -356,6 +363,8 @@ class GuardedPrograms:
         self._lost_because = f"the guard {why}"
         self._disconnect()
         self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard's descendants
+        if self._ready:  # not from here, because a service's own request may have led to this
+            self._later(0.0, lambda: self._deliver(GuardLost()))
         self._later(GONE_POLL if self._ready else RESTART_DELAY, self._replace)
 
     def _warn_once(self, kind: str, text: str) -> None:

@@ -385,9 +385,17 @@ def test_missing_quorum_device_is_named():
 
 def test_vote_of_the_device_is_shown_again_after_a_pause(monkeypatch):
     """The poll times out in the old ring. That message is overtaken by the one about the next poll."""
-    cluster, beat = started(WEB, 2, quorum=DEVICE), QuorumDevice.beat
+    cluster, want = started(WEB, 2, quorum=DEVICE), QuorumDevice.want
     old_ring = cluster.engine().status.ring_seq
-    monkeypatch.setattr(QuorumDevice, "beat", lambda one: one._ring[1] == old_ring or beat(one))
+    until = cluster.now + 5
+
+    def poll_in_turn(device, poll):
+        """Let beta's device poll only in the new ring, while the synchronisation waits for alpha's."""
+        is_merged = device._ring[1] != old_ring and len(device._members) == 2
+        if is_merged if device.incarnation[0] == 2 else not is_merged or cluster.now > until:
+            want(device, poll)
+
+    monkeypatch.setattr(QuorumDevice, "want", poll_in_turn)
     cluster.node("beta").pause()
     cluster.pass_time(4)
     cluster.node("beta").resume()

@@ -16,6 +16,7 @@ from aisexec.services.base.programs import (
     Clean,
     Command,
     Ended,
+    GuardLost,
     Held,
     Ran,
     Resumed,
@@ -153,6 +154,7 @@ def test_dead_guard_is_replaced_and_its_programs_killed(service):
     pid = int(service.next().output)
     guard = guard_of(service)
     os.kill(guard, signal.SIGKILL)
+    assert isinstance(service.next(), GuardLost)
     assert service.next() == Clean("the guard has died")
     assert not alive(pid)
     assert any("has died" in line for line in service.lines)
@@ -170,7 +172,7 @@ def test_hung_guard_is_replaced(service, monkeypatch):
                 service.renew(60)
             gevent.sleep(0.05)
     assert sum("is not responding" in line for line in service.lines) == 1
-    assert isinstance(service.next(), Clean)
+    assert [type(service.next()) for _ in range(2)] == [GuardLost, Clean]
     assert not alive(guard)
 
 
@@ -184,7 +186,7 @@ def test_guard_may_stall_for_the_token_timeout(service, monkeypatch):
     for _ in range(3):
         service.renew(60)
     assert any("is not responding" in line for line in service.lines)
-    assert isinstance(service.next(), Clean)
+    assert [type(service.next()) for _ in range(2)] == [GuardLost, Clean]
 
 
 class TestAnotherExecutive:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from aisexec.config.types.options import Reconfiguration
@@ -34,10 +35,13 @@ from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.snapshot import take_snapshot
 from aisexec_tools.sim.cluster.world import World
-from aisexec_tools.sim.services.registry import multicast_of
+from aisexec_tools.sim.services.registry import SERVICES, multicast_of
 
 GROUP_SIMULATION = b"sim"
 """The Totem group of workload messages that bypass the services."""
+
+SAMPLE_INTERVAL = 0.5
+"""The seconds between two samples of what a node tells operators."""
 
 
 class Clients(Protocol):
@@ -56,6 +60,8 @@ class WatchedNode(Protocol):
     machine: SimulatedMachine
     guard: SimulatedPrograms
     synchronised_since: float
+    up: bool
+    paused: bool
 
     @property
     def world(self) -> World: ...
@@ -117,6 +123,20 @@ class WatchedExecutive(Executive):
         self._failover = failover if isinstance(failover, Amf) else None
         self._saw_admin_command = False
         """True once an administrative command was seen. A merge may later reset the table's `admin_time`."""
+        for name in node.world.services:
+            if name in SERVICES and SERVICES[name].sample is not None:
+                node.world.later(SAMPLE_INTERVAL, partial(self._sample, name, node.incarnation))
+
+    def _sample(self, service: str, incarnation: Incarnation) -> None:
+        """Record a service's sample directly, so that the daemon's turns stay as they are."""
+        node, world, sample = self.node, self.node.world, SERVICES[service].sample
+        if sample is None or not node.up or node.incarnation != incarnation:
+            return
+        for engine in self.services.values() if self.ready and not node.paused else ():
+            if engine.socket == service:
+                content = sample(engine)
+                world.record(Snapshot(world.now, incarnation, service, "sample", self._installed, content))
+        world.later(SAMPLE_INTERVAL, partial(self._sample, service, incarnation))
 
     def _watched_submit(
         self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False

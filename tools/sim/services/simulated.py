@@ -58,6 +58,8 @@ class SimulatedService:
     """Return the service's cmap keys for the run with a given seed."""
     draw_scenarios: Callable[[random.Random, Sequence[int], Times], list[Step]] = lambda *_: []
     """Return random scenarios of several clients and faults, used in the service's own profile."""
+    sample: Callable[[Any], Any] | None = None
+    """Return what an engine tells operators now. The simulator records that periodically."""
 
     @property
     def name(self) -> str:

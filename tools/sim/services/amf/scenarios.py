@@ -7,12 +7,24 @@ from collections.abc import Callable, Sequence
 from itertools import count, product
 
 from aisexec_tools.sim.plans.step import Step, Times, Worker
-from aisexec_tools.sim.services.amf.cluster import ALERTING, CHECKED, EDITED, EXTRAS, MEMBERS, SA_AWARE, USED
+from aisexec_tools.sim.services.amf.cluster import (
+    ALERTING,
+    CHECKED,
+    EDITED,
+    EXTRAS,
+    MEMBERS,
+    ON_ONE,
+    SA_AWARE,
+    USED,
+)
 from aisexec_tools.sim.services.amf.placed_editions import FOLLOWER, HOSTS, PLACED, SEPARATED
 from aisexec_tools.sim.services.amf.work import settling
 
 FORMED = 2.2
 """The number of token timeouts after which a new ring has formed."""
+
+MISLEADING = 3.0
+"""Seconds for which a service is slow to stop. That is longer than a status may lag."""
 
 
 class _Scenario:
@@ -158,6 +170,35 @@ def _sends_alerts(scenario: _Scenario) -> None:
     scenario.edit_config(scenario.times.end, ALERTING, scenario.nodes)
 
 
+def _shuts_down_slowly(scenario: _Scenario) -> None:
+    """Shut a node down while one of its services is slow to stop, and start it again."""
+    node, at, seconds = scenario.draw.choice(scenario.nodes), scenario.moment(0.4, 0.8), MISLEADING
+    scenario.client_step(at - 0.01, node, "amf.stuck", "all", seconds)
+    scenario.cluster_step(at, "stop", node, seconds)
+    scenario.cluster_step(min(at + seconds, scenario.times.end), "start", node)
+
+
+def _restarts_alone(scenario: _Scenario) -> None:
+    """Restart the daemon of the only node that is left, and then let its services crash."""
+    node, *others = scenario.draw.sample(scenario.nodes, len(scenario.nodes))
+    at = scenario.moment(0.3, 0.5)
+    for other in others:
+        scenario.cluster_step(at, "unplug", other)
+        scenario.client_step(at + scenario.times.timeout * FORMED, node, "amf.gone", other)
+        scenario.cluster_step(scenario.times.end, "start", other)
+    at = scenario.moment(0.6, 0.7)
+    scenario.client_step(at, node, "amf.restart", scenario.draw.choice(("kill", "upgrade")))
+    for service in ON_ONE:
+        scenario.client_step(scenario.moment(0.75, 0.85), node, "amf.kill", service)
+
+
+def _crashes_repeatedly(scenario: _Scenario) -> None:
+    """Let a service crash again and again on one node, although it starts each time."""
+    node, at = scenario.draw.choice(scenario.nodes), scenario.moment(0.4, 0.6)
+    for count_so_far in range(4):
+        scenario.client_step(min(at + 0.7 * count_so_far, scenario.times.end), node, "amf.kill", "all")
+
+
 SCENARIOS: Sequence[Callable[[_Scenario], None]] = (
     _changes_files,
     _declares_gone,
@@ -166,7 +207,11 @@ SCENARIOS: Sequence[Callable[[_Scenario], None]] = (
     _fails_at_a_move,
 )
 
+STATUS_SCENARIOS = (_shuts_down_slowly, _restarts_alone, _crashes_repeatedly)
+"""The situations in which a status is easily false."""
+
 SCENARIO_CHANCE = 0.2
+STATUS_CHANCE = 0.15
 FITNESS_CHANCE = 0.15
 ALERTS_CHANCE = 0.4
 
@@ -193,6 +238,9 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     is_unedited = all(step.verb != "edit" for step in scenario.steps)
     if scenario.steps and is_unedited and scenario.draw.random() < ALERTS_CHANCE:
         _sends_alerts(scenario)
+    scenario.draw = random.Random(f"status {draw.getstate()}")
+    if len(nodes) > 1 and scenario.draw.random() < STATUS_CHANCE:
+        scenario.draw.choice(STATUS_SCENARIOS)(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")

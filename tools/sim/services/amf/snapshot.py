@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
+from aisexec_tools.sim.services.amf.truthful import JUDGED
 
 
 class AmfSnapshot(NamedTuple):
@@ -90,6 +91,21 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
         quorate=engine.context.quorate or not engine.context.options.votequorum,
         health=tuple(service_health(view, instance) for instance in cluster.instances),
     )
+
+
+class StatusSample(NamedTuple):
+    """What a node reports about the JUDGED services at some moment."""
+
+    quorate: bool
+    digest: int
+    health: tuple[ServiceHealth, ...]
+
+
+def sample(engine: Amf) -> StatusSample:
+    """Return what `aisctl status` would show now."""
+    view, cluster, context = engine.health.view(), engine.table.cluster, engine.context
+    health = tuple(service_health(view, one) for one in cluster.instances if one.label in JUDGED)
+    return StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
 
 
 def _lacks_data(table: Table, group: Group) -> bool:
