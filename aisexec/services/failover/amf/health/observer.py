@@ -105,6 +105,8 @@ class Observer:
             return Here(False, "is not running here")
         if problem := failure_of(unit) or interruption_of(unit):
             return Here(False, f"does not work here ({problem})")
+        if unit.escalation.loop.seconds_left(self._context.now):
+            return Here(True, f"still runs here, but has failed repeatedly ({unit.escalation.loop.reason})")
         return Here(True, "still runs here")
 
     def may_act_without(self, lost: Iterable[int]) -> bool:
