@@ -17,7 +17,6 @@ from aisexec_tools.amf import command
 from aisexec_tools.common.health import takeover_delay
 from aisexec_tools.sim.cluster import programs
 from aisexec_tools.sim.cluster.arbiter import Arbiter
-from aisexec_tools.sim.programs.device import QuorumDevice
 from tests.harness.failover import NAMES, Failover
 
 pytestmark = pytest.mark.tier("ci")
@@ -383,19 +382,10 @@ def test_missing_quorum_device_is_named():
     assert (service(cluster).state, cluster.health().warnings) == (Health.HEALTHY, ())
 
 
-def test_vote_of_the_device_is_shown_again_after_a_pause(monkeypatch):
-    """The poll times out in the old ring. That message is overtaken by the one about the next poll."""
-    cluster, want = started(WEB, 2, quorum=DEVICE), QuorumDevice.want
-    old_ring = cluster.engine().status.ring_seq
-    until = cluster.now + 5
-
-    def poll_in_turn(device, poll):
-        """Let beta's device poll only in the new ring, while the synchronisation waits for alpha's."""
-        is_merged = device._ring[1] != old_ring and len(device._members) == 2
-        if is_merged if device.incarnation[0] == 2 else not is_merged or cluster.now > until:
-            want(device, poll)
-
-    monkeypatch.setattr(QuorumDevice, "want", poll_in_turn)
+def test_vote_of_the_device_is_shown_again_after_a_pause():
+    """The device withdraws its vote in the old ring. The news of its vote in the new ring overtakes that."""
+    cluster = started(WEB, 2, quorum=DEVICE)
+    cluster.arbiter.cut_off(2, cluster.now + 4.02)
     cluster.node("beta").pause()
     cluster.pass_time(4)
     cluster.node("beta").resume()

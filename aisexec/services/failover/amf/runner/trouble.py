@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -47,7 +48,8 @@ def interruption_of(unit: LocalUnit) -> str:
             return f"{name} is not running"
         if component.promotes and component.name not in (unit.agent.promoted, unit.outdated_primary):
             return f"{name} is not promoted"
-    return ""
+    # After the lease, the guard stops everything by itself, and reports that only when it has finished.
+    return "the node is stopping its services" if unit.env.host.mode is Mode.STOP else ""
 
 
 def _served(unit: LocalUnit) -> list[str]:
