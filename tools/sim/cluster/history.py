@@ -307,6 +307,7 @@ class Snapshot(NamedTuple):
 
     * "leaving": on leaving a ring, before anything is known of the next one
     * "in step": after synchronisation
+    * "sample": periodically, of what the service tells operators; its content has a format of its own
     * "end": after the faults have ended, just before the clients exit
     * "soon": shortly after the clients have exited
     * "rest": after all retention times in the plan have expired

@@ -24,7 +24,7 @@ from aisexec_tools.sim.services.amf.cluster import configure
 from aisexec_tools.sim.services.amf.mutations import MUTATIONS
 from aisexec_tools.sim.services.amf.program import AmfProgram
 from aisexec_tools.sim.services.amf.scenarios import draw_scenarios
-from aisexec_tools.sim.services.amf.snapshot import hold
+from aisexec_tools.sim.services.amf.snapshot import hold, sample
 from aisexec_tools.sim.services.amf.work import draw_work
 from aisexec_tools.sim.services.simulated import SimulatedService
 
@@ -57,4 +57,5 @@ AMF = SimulatedService(
     configure=configure,
     keys=fenced.keys,
     draw_scenarios=draw_scenarios,
+    sample=sample,
 )

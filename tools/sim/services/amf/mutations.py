@@ -21,9 +21,12 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health import observer
 from aisexec.services.failover.amf.health import service as health
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
+from aisexec.services.failover.amf.runner import trouble
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.recovery import RestartLoop
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -243,6 +246,21 @@ def _amf_running_is_healthy() -> Patches:
 @mutation("amf-minority-knows", "a node without quorum judges services by its own table", "true status")
 def _amf_minority_knows() -> Patches:
     return [(health._Service, rule, lambda self: None) for rule in ("_out_of_sight", "_on_lost_node")]
+
+
+@mutation("amf-stop-unreported", "a unit does not report a stop that the table does not show", "true status")
+def _amf_stop_unreported() -> Patches:
+    return [(trouble, "interruption_of", lambda unit: "")]
+
+
+@mutation("amf-loop-unreported", "a service is healthy between its crashes", "true status")
+def _amf_loop_unreported() -> Patches:
+    return [(RestartLoop, "count", lambda self, reason, now: None)]
+
+
+@mutation("amf-held-is-running", "without quorum, whatever a node holds counts as running", "true status")
+def _amf_held_is_running() -> Patches:
+    return [(observer, problem, lambda unit: "") for problem in ("failure_of", "interruption_of")]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")
