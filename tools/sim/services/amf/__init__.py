@@ -17,6 +17,7 @@ from aisexec_tools.sim.services.amf import (
     promoted,
     repaired,
     roles,
+    supervised,
     truthful,
     unfenced,
 )
@@ -41,6 +42,7 @@ AMF = SimulatedService(
         fenced.check,
         unfenced.check,
         kept.check,
+        supervised.check,
         maintained.check,
         commands.check,
         repaired.check,

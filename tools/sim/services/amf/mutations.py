@@ -149,6 +149,11 @@ def _amf_no_rest() -> Patches:
     return [(LocalUnit, "mode", property(mode))]
 
 
+@mutation("amf-restart-needs-quorum", "a node restarts its services only in a term", "held restarts")
+def _amf_restart_needs_quorum() -> Patches:
+    return [(LocalUnit, "restarts_in_place", False)]
+
+
 @mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")
 def _amf_failed_step_alone() -> Patches:
     return [(UnitSteps, "stop_from", UnitSteps.stop)]

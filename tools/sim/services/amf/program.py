@@ -35,6 +35,7 @@ from aisexec_tools.sim.services.amf.cluster import (
     USED,
     VIRTUAL_IP,
 )
+from aisexec_tools.sim.services.amf.supervised import UNSTOPPABLE
 
 SLOW: Final = 0.15
 """Seconds that a slow callback takes. A single slow callback does not make a healthcheck time out."""
@@ -263,9 +264,11 @@ class AmfProgram(Caller):
 
     def want_busy(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("busy", service, float(time))
+        self._programs.record_role(UNSTOPPABLE, service)
 
     def want_stuck(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("stuck", service, float(time))
+        self._programs.record_role(UNSTOPPABLE, service)
 
     def want_slow(self, service: str, time: str) -> None:
         self._programs.inject("slow", service, float(time))
