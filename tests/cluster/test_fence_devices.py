@@ -123,7 +123,7 @@ def test_broken_device_degrades_the_service_and_sends_an_alert(tmp_path: Path) -
 
         (tmp_path / "broken").touch()
         assert amf(cluster[1], "fence-test", config=cluster[1].configuration)[0] == 1
-        wait(lambda: has_alert("service_degraded"))
+        wait(lambda: has_alert("service_degraded") and has_alert("fencing_broken"))
         for node in cluster.nodes.values():
             status = aisctl(node, "status", 1)
             assert "It cannot fail over safely" in status

@@ -19,6 +19,7 @@ from aisexec_ipc.layouts.amf import AmfRequest, Entity, Operation
 from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.cluster.fence_devices import HANGS
 from tests.harness.failover import NAMES, Failover
+from tests.sim.test_alerts import sent, started
 from tests.sim.test_amf_fencing import AGENT, FENCE, TWO, WEB, events, three, two
 from tests.sim.test_fence_levels import levels
 
@@ -127,12 +128,28 @@ def test_takeover_by_time_needs_no_device():
     assert node(cluster, "alpha", "gamma").reason.startswith("It cannot be fenced")
 
 
-def test_broken_device_of_the_standby_degrades_only_the_cluster():
-    cluster = two(AGENT)
+def test_broken_device_of_the_standby_degrades_only_the_cluster_and_is_alerted():
+    cluster = started(nodes=2, keys=AGENT, quorum=TWO)
     cluster.fence_devices.unreachable = {"192.0.2.101"}
+    fence_test(cluster, "alpha")
     cluster.pass_time(SOON)
     health = cluster.health("beta")
     assert (health.state, health.summary) == (Health.DEGRADED, "beta: cannot be fenced")
+    cluster.fence_devices.unreachable = set()
+    cluster.pass_time(RETEST_INTERVAL + 3)
+    assert sent(cluster) == [("alpha", "fencing_broken", "beta"), ("alpha", "fencing_recovered", "beta")]
+
+
+def test_device_does_not_count_as_repaired_while_no_member_has_tested_it():
+    conf = "alert a {\n run = /bin/page\n events = fencing\n}\n" + WEB
+    cluster = started(conf, nodes=2, keys=AGENT, quorum=TWO)
+    cluster.fence_devices.unreachable = {"192.0.2.100"}
+    cluster.pass_time(SOON)
+    cluster.node("beta").leave()
+    cluster.pass_time(5)
+    cluster.node("beta").start()
+    cluster.pass_time(SOON)
+    assert sent(cluster, "a") == [("alpha", "fencing_broken", "alpha")]
 
 
 def test_fence_test_makes_its_node_test_all_devices_and_the_others_theirs():

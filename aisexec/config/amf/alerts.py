@@ -189,7 +189,7 @@ def _refuse_variable(where: Where, problems: Problems) -> None:
 
 
 def _events(item: Item | None, problems: Problems) -> tuple[EventKind, ...]:
-    """Parse a list of events. `service`, `node` and `quorum` stand for all events that begin with them."""
+    """Parse a list of events. A word such as `service` stands for all events that begin with it."""
     if item is None:
         return ()
     kinds = [kind for kind in EventKind if kind is not EventKind.TEST]

@@ -196,6 +196,8 @@ class EventKind(Enum):
     NODE_RETURNED = "node_returned"
     QUORUM_LOST = "quorum_lost"
     QUORUM_REGAINED = "quorum_regained"
+    FENCING_BROKEN = "fencing_broken"
+    FENCING_RECOVERED = "fencing_recovered"
     TEST = "test"
 
     @property

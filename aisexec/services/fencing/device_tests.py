@@ -39,7 +39,7 @@ class DeviceTests:
         self._context = tasks.context
         self._on_change = on_change
         self.failures: dict[int, tuple[Failure, ...]] = {}
-        """The failed devices by node. An absent node's entry stays until the test after its return."""
+        """The failed devices of each tested node. An absent node's entry stays until its next test."""
         self._names: Mapping[int, str] = {}
         self._assigned: Set[int] = frozenset()
         self._due: dict[int, float] = {}
@@ -76,7 +76,8 @@ class DeviceTests:
         self._schedule(self._pause)
 
     def _schedule(self, pause: float) -> None:
-        nodes = self._names.keys() & {*self._assigned, *self.failures, *self._requested}
+        failed = (nodeid for nodeid, found in self.failures.items() if found)
+        nodes = self._names.keys() & {*self._assigned, *failed, *self._requested}
         if self._timer is not None:
             self._timer.cancel()
         if nodes:
@@ -110,11 +111,9 @@ class DeviceTests:
 
     def _on_tested(self, target: Target, found: tuple[Failure, ...]) -> None:
         log, (nodeid, name) = self._context.log, target
-        before = self.failures.pop(nodeid, ())
-        if found:
-            self.failures[nodeid] = found
+        before, self.failures[nodeid] = self.failures.get(nodeid), found
         for one in found:
-            if all(one.device != old.device for old in before):
+            if all(one.device != old.device for old in before or ()):
                 text = f"The fence test for {name} failed: {one.problem}"
                 log(LOG_WARNING, f"{text}. Repair the device, and run: aisctl node fence-test {name}")
         if before and not found:

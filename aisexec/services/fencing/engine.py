@@ -58,6 +58,11 @@ class FenceMonitor(Service):
         for tester, report in sorted(self._reports.items()):
             yield from ((tester, one) for one in report.failures if one.nodeid == nodeid)
 
+    def has_tested(self, tester: int, nodeid: int) -> bool:
+        """Return True if a member has reported a result for a node's devices."""
+        report = self._reports.get(tester, Report())
+        return nodeid in report.passed or any(one.nodeid == nodeid for one in report.failures)
+
     # Inputs from the ledger.
 
     def follow(self, names: Mapping[int, str], assigned: Set[int], *, has_term: bool) -> None:
@@ -148,7 +153,8 @@ class FenceMonitor(Service):
     def _report(self) -> Report | None:
         """Return this node's report, or None if the members know all that it would say."""
         failures = tuple(one for found in self._tests.failures.values() for one in found)
-        state = Report(self._is_fencing, tuple(sorted(failures)[:FENCE_FAILURES_MAX]))
+        passed = tuple(sorted(nodeid for nodeid, found in self._tests.failures.items() if not found))
+        state = Report(self._is_fencing, tuple(sorted(failures)[:FENCE_FAILURES_MAX]), passed)
         departures, actions = tuple(sorted(self.departures.items())), tuple(sorted(self.history.unshared))
         report = state._replace(departures=departures, actions=actions, wants_tests=self._wants_tests)
         is_news = actions or self._wants_tests or state != self._reports.get(self.context.nodeid, Report())
@@ -177,7 +183,7 @@ class FenceMonitor(Service):
         context, report = self.context, messages.decode(data)
         if sender not in context.members:
             return
-        self._reports[sender] = Report(report.is_fencing, report.failures)
+        self._reports[sender] = Report(report.is_fencing, report.failures, report.passed)
         self._update_tests()
         if self._has_term:  # otherwise the report may be from an earlier ring, and not all members get it
             self.history.add(report.actions, is_shared=True)

@@ -51,10 +51,12 @@ class Departure(IntEnum):
 
 
 class Report(NamedTuple):
-    """What a member tells the others. The first two fields replace those of its previous report."""
+    """What a member tells the others. The first three fields replace those of its previous report."""
 
     is_fencing: bool = False
     failures: tuple[Failure, ...] = ()
+    passed: tuple[int, ...] = ()
+    """The nodes whose devices have all passed their last test."""
     departures: tuple[tuple[int, Departure], ...] = ()
     actions: tuple[Action, ...] = ()
     wants_tests: bool = False

@@ -295,6 +295,11 @@ class Fences:
             assigned = {first}
         self.monitor.follow(names, assigned, has_term=self.decision.term is not None)
 
+    def is_tested(self, nodeid: int) -> bool:
+        """Return True if the member that would have to fence this one has tested its devices."""
+        fencer = self._fencer(without={nodeid})
+        return fencer is not None and self.monitor.has_tested(fencer, nodeid)
+
     def failed_tests(self, nodeid: int) -> FailedTests | None:
         """Return the failed tests of a member's devices, or None if there are none."""
         found = list(self.monitor.failures(nodeid))

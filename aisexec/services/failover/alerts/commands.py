@@ -29,9 +29,11 @@ _OPERATIONS: Final = {
     EventKind.SERVICE_DEGRADED: ("monitor", 190),
     EventKind.SERVICE_FAILED: ("monitor", 1),
     EventKind.SERVICE_UNKNOWN: ("monitor", 1),
+    EventKind.FENCING_BROKEN: ("monitor", 1),
+    EventKind.FENCING_RECOVERED: ("start", 0),
     EventKind.TEST: ("start", 0),
 }
-"""The operation and the OCF exit status by which a Pacemaker agent is told of each event of a service."""
+"""The operation and the OCF exit status by which a Pacemaker agent is told of an event of a resource."""
 
 _KEEPALIVED_STATES: Final = {
     LocalState.ACTIVE: "MASTER",
@@ -108,7 +110,7 @@ def _pacemaker_variables(event: Event) -> dict[str, object]:
     if event.kind in _OPERATIONS:
         task, status = _OPERATIONS[event.kind]
         operation = {"task": task, "interval": 0, "rc": status, "target_rc": 0, "status": 0, "exec_time": 0}
-        return found | {"kind": "resource", "rsc": event.service} | operation
+        return found | {"kind": "resource", "rsc": event.service or event.kind.topic} | operation
     if event.kind is EventKind.NODE_FENCED:
         return found | {"kind": "fencing", "task": "st_notify_fence", "rc": 0}
     if event.kind.topic == "node":

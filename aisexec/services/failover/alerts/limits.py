@@ -14,7 +14,7 @@ ALERTS_FINISHED_MAX: Final = 1024
 """The number of finished deliveries that a node remembers, so that a merge does not repeat them."""
 
 ALERT_SUBJECTS_MAX: Final = 65_536
-"""The most subjects whose reported state a node remembers. A service has two, and a node has one."""
+"""The most subjects whose reported state a node remembers. Each service and each node has two."""
 
 EVENT_TEXT_MAX: Final = 600
 """The most characters in an event's text. A longer one is truncated."""

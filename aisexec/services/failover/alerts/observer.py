@@ -30,11 +30,14 @@ from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.layouts.amf import Entity
 
 QUORUM: Final = "quorum"
-NODE, HEALTH, PLACE = "node ", "health ", "place "
+NODE, FENCING, HEALTH, PLACE = "node ", "fencing ", "health ", "place "
 """The prefixes of the other subjects, before a node's id or a service's name."""
 
 PRESENT, LOST, LEFT, FENCED = "present", "lost", "left", "fenced"
 """The states of quorum and of nodes."""
+
+WORKING, BROKEN = "working", "broken"
+"""The states of a node's fencing."""
 
 _PROBLEMS: Final = {
     Health.FAILED: (EventKind.SERVICE_FAILED, "has failed"),
@@ -90,7 +93,8 @@ class Observer:
     def subjects(self) -> set[str]:
         """Return everything that the configuration has to report about."""
         table = self._amf.table
-        nodes = {f"{NODE}{nodeid}" for nodeid in (*self._context.options.addresses, *table.nodes)}
+        nodeids = {*self._context.options.addresses, *table.nodes}
+        nodes = {f"{kind}{nodeid}" for nodeid in nodeids for kind in (NODE, FENCING)}
         services = {kind + one.label for one in table.cluster.instances for kind in (HEALTH, PLACE)}
         return {QUORUM, *nodes, *services}
 
@@ -108,6 +112,7 @@ class Observer:
             return
         for nodeid in sorted({*self._context.options.addresses, *view.table.nodes}) if not first else ():
             yield from self._of_node(view, nodeid)
+            yield from self._of_fencing(view, nodeid)
         instances, end = view.table.cluster.instances, first + SERVICES_PER_STEP
         for instance in instances[first:end]:
             health = service_health(view, instance)
@@ -194,6 +199,26 @@ class Observer:
             else:
                 text = f"{name} is lost. {health.reason} {health.next_step}"
                 yield self._event(subject, LOST, EventKind.NODE_LOST, text, "", nodeid)
+
+    def _of_fencing(self, view: View, nodeid: int) -> Iterator[Change]:
+        subject, name = f"{FENCING}{nodeid}", view.names[nodeid]
+        before = self._state(subject)
+        is_tested = self._ledger.fences.is_tested(nodeid)
+        # Release 1.4.0 would drop a whole message for an event that it does not know.
+        if self._context.previous_release or nodeid in view.absences or not is_tested:
+            self._is_due(subject, before or WORKING)
+            return
+        health = node_health(view, nodeid)
+        state = BROKEN if health.lacks_fence else WORKING
+        if before is None:
+            if state == BROKEN:
+                yield self._silent(subject, WORKING)
+        elif self._is_due(subject, state):
+            kind, text = EventKind.FENCING_RECOVERED, f"The fencing of {name} no longer fails its test."
+            if state == BROKEN:
+                kind = EventKind.FENCING_BROKEN
+                text = f"The fencing of {name} is broken. {health.reason} {health.next_step}"
+            yield self._event(subject, state, kind, text, "", nodeid)
 
     def _of_place(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = PLACE + health.name, ", ".join(sorted(health.active))
