@@ -84,7 +84,8 @@ def decode(data: bytes) -> Report:
         report: Report = typed(Report, json.loads(data[EXEC_HEADER.size :]))
     except (TypeError, ValueError, OverflowError, RecursionError):
         raise AnomalyError("malformed fence report") from None
-    texts = [text for one in (*report.failures, *report.actions) for text in one[-2:]]
+    texts = [text for one in report.failures for text in (one.device, one.problem)]
+    texts += [text for one in report.actions for text in (one.node, one.text)]
     if (
         len(report.failures) > FENCE_FAILURES_MAX
         or not all(text == one_line(text) for text in texts)
