@@ -9,6 +9,8 @@ import pytest
 
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import text
+from aisexec.services.failover.alerts.engine import Alerts
+from aisexec.services.failover.alerts.limits import TRANSITION_TIME
 from aisexec.services.failover.amf.cluster.restarts import INTERRUPTS
 from aisexec.services.ledger import terms
 from aisexec.services.ledger.engine import Ledger
@@ -18,6 +20,7 @@ from aisexec_ipc.layouts.amf import AmfRequest, Operation
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
+from tests.sim.test_alerts import sent
 from tests.sim.test_amf_two_servers import KEYS, TWO
 
 pytestmark = pytest.mark.tier("ci")
@@ -142,6 +145,25 @@ def test_survivor_without_a_handover_needs_the_operator(restart):
     assert any(one.endswith("run: aisctl node confirm-off beta") for one in cluster.health().warnings)
     assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.wait(lambda: ledger(cluster).decision.is_sole, 5.0)
+
+
+def test_restart_does_not_report_the_fence_again():
+    cluster = survivor("alert a {\n run = /bin/page\n events = node quorum\n}\n" + WEB)
+    cluster.pass_time(5)
+    before = sent(cluster, "a")
+    assert ("alpha", "node_fenced", "beta") in before
+    cluster.node("alpha").restart(0.3)
+    cluster.pass_time(8)
+    assert sent(cluster, "a") == before
+
+
+def test_alert_asks_for_confirm_off_after_a_crash():
+    cluster = survivor("alert a {\n run = /bin/page\n events = quorum\n}\n" + WEB)
+    crash(cluster.node("alpha"))
+    assert cluster.wait(lambda: sent(cluster, "a"), TRANSITION_TIME + 10)
+    assert sent(cluster, "a") == [("alpha", "quorum_lost", "alpha")]
+    ((event, _),) = cluster.node("alpha").executive.services[Alerts.id].history.pending.values()
+    assert event.text.endswith("run: aisctl node confirm-off beta")
 
 
 @pytest.mark.parametrize("how", ["upgrade", "kill"])

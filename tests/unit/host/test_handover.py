@@ -1,6 +1,7 @@
 """Tests of what a real guard carries from one executive to the next."""
 
 import socket
+from collections import namedtuple
 
 import pytest
 
@@ -16,8 +17,8 @@ from tests.unit.host.test_programs import TIMEOUT, Service, shell
 pytestmark = pytest.mark.tier("ci")
 
 
-def test_busy_guard_gives_the_text_out_once(tmp_path):
-    first = Service(tmp_path)
+def leave_busy_guard(directory):
+    first = Service(directory)
     first.renew(60, outlives=True)
     first.programs.start(1, "web", shell("exec sleep 1000"))
     assert first.next() == Started(1, "")
@@ -25,6 +26,19 @@ def test_busy_guard_gives_the_text_out_once(tmp_path):
     first.programs.leave_running()
     first.programs.hand_over("beta is off")
     first.programs.close()
+
+
+def test_guard_that_does_not_know_the_request_is_adopted_without_a_text(tmp_path, monkeypatch):
+    leave_busy_guard(tmp_path)
+    monkeypatch.setattr(protocol, "Recall", namedtuple("Unknown", ()))
+    second = Service(tmp_path)
+    second.programs.close()
+    assert isinstance(second.first, Resumed)
+    assert (second.programs.handed_over, second.programs.guard_release()) == ("", "1.4.0")
+
+
+def test_busy_guard_gives_the_text_out_once(tmp_path):
+    leave_busy_guard(tmp_path)
     second = Service(tmp_path)
     second.die()
     third = Service(tmp_path)

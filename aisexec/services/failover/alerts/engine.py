@@ -11,6 +11,7 @@ from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
+from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.failover.alerts import codec
 from aisexec.services.failover.alerts.commands import Origin, destinations_of
 from aisexec.services.failover.alerts.deliveries import Deliveries
@@ -23,8 +24,8 @@ from aisexec.services.failover.alerts.limits import (
     STEP_INTERVAL,
     TICK,
 )
-from aisexec.services.failover.alerts.messages import SERVICE, Complete, Entry, Event, Pending
-from aisexec.services.failover.alerts.observer import Observer
+from aisexec.services.failover.alerts.messages import SERVICE, Complete, Entry, Event, Pending, Reported
+from aisexec.services.failover.alerts.observer import NODE, Observer
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
@@ -222,6 +223,17 @@ class Alerts(Service):
         self._leave_by = self.context.now + (0.0 if self.context.machine.is_restarting else LEAVE_TIME)
         self._on_units_changed(None)
         return self.is_stopping_processes
+
+    def hand_over(self, *, has_left_others: bool) -> object:
+        """Pass on what a lone node has reported of the others, so that it does not report their loss again.
+        """
+        if has_left_others or self.history.pending:
+            return None
+        return [plain(one) for one in self.history.reported.values() if one.subject.startswith(NODE)] or None
+
+    def take_over(self, part: object) -> None:
+        for entry in typed(tuple[Reported, ...], part):
+            self.history.apply(entry)
 
     @property
     def is_stopping_processes(self) -> bool:
