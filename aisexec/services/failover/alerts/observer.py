@@ -165,6 +165,11 @@ class Observer:
         if self._state(QUORUM) is None:  # a node that has just booted has lost nothing
             if state == PRESENT:
                 yield self._silent(QUORUM, state)
+            elif self._context.machine.has_earlier_guard:  # only the daemon is new, and services may run
+                advice = self._ledger.explain.confirm_off_advice()
+                if advice and self._is_due(QUORUM, state):
+                    text = f"The daemon on {view.names[view.nodeid]} has restarted. {advice}"
+                    yield self._event(QUORUM, state, EventKind.QUORUM_LOST, text, nodeid=view.nodeid)
         elif self._is_due(QUORUM, state):
             kind, text = EventKind.QUORUM_REGAINED, f"Quorum is regained, with {members}."
             if state == LOST:
