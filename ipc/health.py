@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from typing import Any, Final, Self
 
-from aisexec_ipc.state_keys import format_nodes
+from aisexec_ipc.state_keys import describe_wait
 
 NAMED_MAX: Final = 3
 """The most services or nodes that one sentence names."""
@@ -264,18 +264,20 @@ def abbreviate(names: Sequence[str]) -> str:
     return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-def durable_health(awaited: str, disk_error: str, *, quorate: bool, is_open: bool = True) -> DurableHealth:
+def durable_health(
+    awaited: str, disk_error: str, *, quorate: bool, is_open: bool = True, lost: str = ""
+) -> DurableHealth:
     """Judge durable state by the values of AWAITED_KEY and DISK_KEY, which release 1.3.4 publishes, too.
 
-    `is_open` is False if the daemon knows of any other reason why it accepts no changes.
+    `is_open` is False if the daemon knows of any other reason why it accepts no changes. For `lost`, see
+    `describe_wait`.
     """
     disk = f" Cannot write the journal on this node: {disk_error}" if disk_error else ""
     if not quorate:
         reason = "Durable state is unavailable on this node (no quorum): reads and writes block."
         return DurableHealth(Health.FAILED, reason + disk, "Start or reconnect the absent nodes.")
-    if awaited:
-        reason = f"Durable state is waiting for {format_nodes(awaited)}, which may have newer data."
-        step = "If that data is permanently lost, run: aisctl state go-on"
+    if awaited or lost:
+        reason, step = describe_wait(awaited, lost)
         return DurableHealth(Health.FAILED, reason + disk, step, may_lose_data=True)
     if disk:
         step = "Free space in the state directory, or repair its disk."

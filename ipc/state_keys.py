@@ -21,3 +21,20 @@ def format_nodes(nodes: str) -> str:
     if nodes == OTHERS:
         return "other nodes"
     return f"nodes {nodes}" if " " in nodes else f"node {nodes}"
+
+
+def describe_wait(absent: str, lost: str = "") -> tuple[str, str]:
+    """Return why durable state waits, and what to do. Both arguments have the format of AWAITED_KEY.
+
+    `absent` are the nodes whose return may end the wait. `lost` are members that no longer have their state.
+    """
+    reasons = []
+    if absent:
+        reasons.append(f"Durable state is waiting for {format_nodes(absent)}, which may have newer data.")
+    if lost:
+        have = "have lost their" if " " in lost else "has lost its"
+        reasons.append(f"{format_nodes(lost).capitalize()} {have} durable state, which may have been newer.")
+    if absent:
+        return " ".join(reasons), "If that data is permanently lost, run: aisctl state go-on"
+    reason = f"Durable state is unavailable. {reasons[0]} Waiting cannot help."
+    return reason, "To continue with the remaining state, run: aisctl state go-on"

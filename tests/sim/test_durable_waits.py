@@ -3,8 +3,9 @@
 import pytest
 
 from aisexec.services.durable import agreement, view_change
+from aisexec.services.failover.amf.engine import Amf
 from aisexec_tools.sim.checkers.standing import must_have_durable_state
-from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
 
 HEAD = "seed 1\nquorum provider=1\nkeys ckpt.durable=*\nheal 20\n0 start 1\n0 start 2\n"
@@ -50,3 +51,53 @@ def test_needless_wait_is_found(faults, monkeypatch):
     assert not run(plan).what
     monkeypatch.setattr(agreement, "decide", wait_for_all)
     assert run(plan).what.startswith("answers")
+
+
+def final_state(plan):
+    """Return the health of durable state at the end, on the last node that is running."""
+    simulation, found = Simulation(parse(plan), trace=False), []
+
+    def probe():
+        node = [one for one in simulation.network.nodes.values() if one.up][-1]
+        found.append(node.executive.services[Amf.id].health.cluster().durable)
+
+    simulation.network.later(19.5, probe)
+    assert not simulation.run().crash
+    return found[0]
+
+
+@pytest.mark.tier("ci")
+def test_status_says_that_waiting_for_a_new_disk_cannot_help():
+    durable = final_state(TWO + NEW_DISK)
+    assert "Node 2 has lost its durable state" in durable.reason
+    assert durable.reason.endswith("Waiting cannot help.")
+    assert (durable.next_step.endswith("aisctl state go-on"), durable.may_lose_data) == (True, True)
+
+
+@pytest.mark.tier("ci")
+def test_status_names_the_absent_node_that_can_stand_in_for_a_new_disk():
+    plan = THREE + "0 start 3\n3 leave 3\n" + NEW_DISK
+    reason = final_state(plan).reason
+    assert reason.startswith("Durable state is waiting for node 3, which may have newer data. Node 2 has")
+    assert final_state(plan + "14 start 3\n").reason == "Durable state is available."
+
+
+PAIR, DEVICE = (TWO.replace("provider=1", f"provider=1 {one}") for one in ("two_node=1", "device=1 qnetd=1"))
+CONFIRM_OFF = "15 use 2 11 amf\n15.5 amf.gone 2 11 1\n"
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(
+    ("plan", "resumes"),
+    [
+        (PAIR + "4 unplug 1\n", True),
+        (PAIR + "4 unplug 1\n8 crash 2\n9 start 2\n", False),
+        (PAIR + "4 lose 1\n8 start 1\n11 unplug 1\n", False),
+        (DEVICE + "4 unplug 1\n", True),
+        (DEVICE + "4 partition 1/2 15\n10 unplug 1\n", False),
+    ],
+    ids=["lost", "restarted", "rejoined with an empty disk", "kept the vote", "was without the vote"],
+)
+def test_node_that_is_known_to_be_off_ends_the_wait_except_as_the_manual_says(plan, resumes):
+    expected = "Durable state is available." if resumes else "Durable state is waiting for node 1,"
+    assert final_state(plan + CONFIRM_OFF).reason.startswith(expected)

@@ -47,7 +47,7 @@ class Agreement:
     """
     sources: frozenset[int] = NO_NODES
     awaited: frozenset[int] = NO_NODES
-    """The absent nodes that durable state is waiting for."""
+    """The nodes that durable state is waiting for. They are absent, or have lost their state."""
     view: View | None = None
     """The current view, or None while durable state may not change."""
     view_committed: bool = False
@@ -73,6 +73,17 @@ class Agreement:
     def waits(self) -> bool:
         """True if durable state is blocked only by absent nodes that may have newer state."""
         return self.wanted and self.quorate and self.view is None and not self.unconfigured
+
+    @property
+    def lost(self) -> frozenset[int]:
+        """The awaited nodes that are members, and so no longer have the state for which they are awaited."""
+        return self.awaited.intersection(self.statuses)
+
+    @property
+    def may_return(self) -> frozenset[int]:
+        """The nodes whose return may end the wait. Any voter's disk can stand in for one that is lost."""
+        voters = NO_NODES.union(*(one.nodes for one in self._configured)) if self.lost else NO_NODES
+        return self.awaited.union(voters - self.present).difference(self.statuses)
 
     @property
     def _configured(self) -> frozenset[VoterSet]:

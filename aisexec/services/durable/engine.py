@@ -33,7 +33,14 @@ from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import UNLISTED
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, OTHERS, format_nodes
+from aisexec_ipc.state_keys import (
+    AWAITED_KEY,
+    DISK_KEY,
+    FORCE_RESUME_KEY,
+    OTHERS,
+    describe_wait,
+    format_nodes,
+)
 
 
 class Durable(Service):
@@ -65,6 +72,8 @@ class Durable(Service):
         self._unsent_progress: DiskProgress | None = None
         """Disk progress that has not been multicast yet."""
         self._last_warning = ""
+        self.reported_wait = "", ""
+        """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
         self._writable_until = 0.0
         self._synchronised = self._is_leaving = False
 
@@ -344,7 +353,7 @@ class Durable(Service):
         """The value of AWAITED_KEY: the ids of the absent nodes that may have newer state."""
         if not self._agreement.waits:
             return ""
-        return " ".join(map(str, sorted(self._agreement.awaited))) or OTHERS
+        return _listed(self._agreement.awaited) or OTHERS
 
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
@@ -352,13 +361,12 @@ class Durable(Service):
             return  # the ledger's decision may make the wait unnecessary
         agreement, nodes = self._agreement, self._awaited
         self._publish(AWAITED_KEY, nodes)
+        lost = _listed(agreement.lost) if nodes else ""
+        self.reported_wait = _listed(agreement.may_return) if lost else nodes, lost
         if nodes:
-            warning = (
-                f"Durable state is waiting for {format_nodes(nodes)}, which may have newer data."
-                " If that data is permanently lost, run: aisctl state go-on"
-            )
+            warning = " ".join(describe_wait(*self.reported_wait))
         elif agreement.unconfigured and agreement.wanted:
-            nodes = format_nodes(" ".join(map(str, sorted(agreement.unconfigured))))
+            nodes = format_nodes(_listed(agreement.unconfigured))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
         else:
             warning = ""
@@ -411,6 +419,10 @@ class Durable(Service):
         self._send_status()
         if self._is_leaving:
             self.on_leaving()  # rejoining the ring cancelled the earlier LEAVE
+
+
+def _listed(nodes: frozenset[int]) -> str:
+    return " ".join(map(str, sorted(nodes)))
 
 
 def _comparable(status: Status) -> Status:

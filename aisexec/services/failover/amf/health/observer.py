@@ -22,7 +22,7 @@ from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, 
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
+from aisexec_ipc.state_keys import DISK_KEY
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
 
@@ -151,12 +151,12 @@ class Observer:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
         if not view.is_synchronised and view.quorate:
             return DurableHealth(Health.UNKNOWN, "The membership is changing.", "Ask again in a few seconds.")
-        awaited, disk_error = keys.text(AWAITED_KEY), keys.text(DISK_KEY)
-        if durable.is_unavailable and self._context.quorate and not (awaited or disk_error):
+        (awaited, lost), disk_error = durable.reported_wait, keys.text(DISK_KEY)
+        if durable.is_unavailable and self._context.quorate and not (awaited or lost or disk_error):
             reason = "The members have not yet agreed on durable state."
             return DurableHealth(Health.UNKNOWN, reason, "If this lasts, see the daemon's log.")
         is_open = durable.accepts_changes if durable.is_writable else not durable.is_unavailable
-        return durable_health(awaited, disk_error, quorate=self._context.quorate, is_open=is_open)
+        return durable_health(awaited, disk_error, quorate=self._context.quorate, is_open=is_open, lost=lost)
 
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
