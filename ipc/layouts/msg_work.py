@@ -40,7 +40,10 @@ class WorkRequest(IntEnum):
     WANT = 42
     """Asks for one JOBS notice.  It has no RESULT."""
     CANCEL = 43
-    """Withdraws WANT.  No JOBS notice for that WANT comes after the RESULT."""
+    """Withdraws WANT.  No JOBS notice for that WANT comes after the RESULT.
+
+    The RESULT is TRY_AGAIN while the queue waits for durable state, and so may have jobs.
+    """
     SETTLE = 44
     """Ends the deliveries whose tags follow, with the WorkOutcome `number`."""
 

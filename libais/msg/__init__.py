@@ -311,8 +311,7 @@ class Handle(WaitingHandle[Event]):
         request = MsgOpenRequest(
             MsgRequest.QUEUE_OPEN, MSG_OPEN_REQUEST.size, number, attributes, flags, packed_name(what, name)
         )
-        is_durable = bool(flags & MsgOpenFlag.DURABLE)
-        queue = self._queues[number] = Queue(self, self._reply, number, encode(name), is_durable)
+        queue = self._queues[number] = Queue(self, self._reply, number, encode(name))
         try:
             self._request(what, MSG_OPEN_REQUEST.pack(request))
         except BaseException as error:

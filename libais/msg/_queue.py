@@ -45,8 +45,9 @@ from libais.errors import (
     NoQuorumError,
     NotExistError,
     TimedOutError,
+    TryAgainError,
 )
-from libais.msg._types import CancelledError, EmptyError, Message, to_message
+from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, Message, to_message
 
 Reply = Callable[[int, Buffer, int, int, Name], bool]
 """A function that sends a reply: (sender id, data, type, version, sender name) -> whether it was awaited."""
@@ -79,15 +80,12 @@ class Queue(Closing):
     `async for`, and the blocking methods have an asyncio form with the prefix `a`.
     """
 
-    def __init__(
-        self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes, is_durable: bool = False
-    ) -> None:
+    def __init__(self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes) -> None:
         self.name = name
         self.number = number
         """The number that identifies the queue on this connection."""
         self._handle = handle
         self._reply = reply
-        self._is_durable = is_durable
         self._late: deque[bytes] = deque()
         """Responses not yet returned to the program.  Their messages have already left the daemon's queue."""
         self._closed = False
@@ -101,8 +99,8 @@ class Queue(Closing):
         """Remove and return the oldest message of the highest priority (saMsgMessageGet).
 
         timeout: seconds to wait for a message; None waits indefinitely, and 0 does not wait.
-        Raises EmptyError on timeout, and CancelledError if the queue is closed or `cancel` is called
-        meanwhile.
+        On timeout, raises EmptyError, or TimedOutError if the queue waits for durable state or for quorum.
+        Raises CancelledError if the queue is closed or `cancel` is called meanwhile.
         """
         return received("saMsgMessageGet", self._get(timeout), self._reply)
 
@@ -171,14 +169,22 @@ class Queue(Closing):
         request = MSG_GET_REQUEST.pack(
             MsgGetRequest(MsgRequest.GET, size, self.number, to_time(timeout), ANY_SIZE)
         )
-        layout = MSG_RECEIVED_RESPONSE
+        layout, has_waited = MSG_RECEIVED_RESPONSE, False
+
+        def wait(ticket: int) -> bytes:
+            nonlocal has_waited
+            has_waited = True
+            return wait_for(ticket)
+
         try:
-            return self._handle._resolve(what, request, layout, wait_for, self._late.append, self._cancel)[1]
+            return self._handle._resolve(what, request, layout, wait, self._late.append, self._cancel)[1]
         except TimedOutError:
-            lacks_quorum = self._is_durable and timeout and self._handle._lacks_quorum()
-            advice = NoQuorumError.advice if lacks_quorum else None
-            text = f"{what}: no message in {self.name!r} within {timeout} s"
-            raise EmptyError(text, advice=advice) from None
+            raise EmptyError(f"{what}: no message in {self.name!r} within {timeout} s") from None
+        except TryAgainError:
+            if not has_waited:  # the daemon is only busy
+                raise
+            advice = NoQuorumError.advice if self._handle._lacks_quorum() else UNAVAILABLE
+            raise TimedOutError(f"{what}: cannot read {self.name!r}", advice=advice) from None
         except InterruptError:
             raise CancelledError(f"{what}: {self.name!r}") from None
 

@@ -31,6 +31,9 @@ NORMAL: Final = 2
 AREA_BYTES: Final = 16_000_000
 """The default capacity of a new queue, in bytes per priority.  The memory is not allocated in advance."""
 
+UNAVAILABLE: Final = "durable state is unavailable: `aisctl status` shows what the cluster is waiting for"
+"""The advice for a queue that may have messages, but cannot be read."""
+
 
 class EmptyError(TimedOutError):
     """No message or reply arrived within the timeout."""

@@ -47,7 +47,7 @@ from libais.errors import (
 )
 from libais.limits import RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 from libais.msg._channel import Channel, Steps, Wait
-from libais.msg._types import CancelledError, EmptyError, MessageId
+from libais.msg._types import UNAVAILABLE, CancelledError, EmptyError, MessageId
 
 T = TypeVar("T")
 
@@ -225,7 +225,8 @@ class WorkQueue(Closing):
         """Return the next job.  While `prefetch` jobs are unacknowledged, no further one arrives.
 
         timeout: seconds to wait for a job; None waits indefinitely, and 0 takes only a job that is queued.
-        Raises EmptyError or NoQuorumError on timeout, and CancelledError if the queue is closed meanwhile.
+        On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
+        Raises CancelledError if the queue is closed meanwhile.
         """
         return self._run(self._get(timeout))
 
@@ -257,16 +258,20 @@ class WorkQueue(Closing):
                 yield await self.aget()
 
     def _get(self, timeout: float | None) -> Steps[Job]:
+        error: int = CsError.OK
         if not self._ready:
-            yield from self._await_job(math.inf if timeout is None else time.monotonic() + timeout)
+            error = yield from self._await_job(math.inf if timeout is None else time.monotonic() + timeout)
         if self._ready:
             return self._ready.pop(next(iter(self._ready)))
         if not self._has_quorum:
             raise self._error("get", CsError.TIMEOUT)
+        if error == CsError.TRY_AGAIN:
+            raise TimedOutError(f"{self._what}: get", advice=UNAVAILABLE)
         advice = "the queue is empty, or this worker already holds `prefetch` unacknowledged jobs"
         raise EmptyError(f"{self._what}: no job within {timeout} s", advice=advice)
 
-    def _await_job(self, deadline: float) -> Steps[None]:
+    def _await_job(self, deadline: float) -> Steps[int]:
+        """Wait for a job until the deadline, and return the result of withdrawing the request then."""
         self._getters += 1
         try:
             while not self._ready:
@@ -278,10 +283,12 @@ class WorkQueue(Closing):
                     yield from _sleep(RETRY_PAUSE_MAX, deadline)
                 if time.monotonic() >= deadline:
                     break
-            if not self._ready and self._has_asked:
-                # The result shows that the cluster has seen the request, even if the timeout was 0.
-                self._has_asked = False
-                yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
+            if self._ready:
+                return CsError.OK
+            # The result shows that the cluster has seen the request, even if the timeout was 0.
+            self._has_asked = False
+            error, _ = yield from self._call(WorkRequest.CANCEL, 0, b"", deadline)
+            return error
         finally:
             self._getters -= 1
             if self._has_asked and not self._getters:

@@ -333,8 +333,9 @@ def test_calls_without_quorum_time_out_and_say_so(patient):
             with pytest.raises(libais.NoQuorumError, match="no quorum"):
                 call()
             assert time.monotonic() - began < TIMEOUT / 2
-        with pytest.raises(msg.EmptyError, match="no quorum"):
+        with pytest.raises(libais.errors.TimedOutError, match="no quorum") as raised:
             plain.get(0.2)
+        assert not isinstance(raised.value, msg.EmptyError)
         other.close()
         assert lock.wait_lost(TIMEOUT)
         loss = losses.get(timeout=TIMEOUT)

@@ -7,9 +7,11 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from itertools import product
 
 import pytest
 
+import libais
 from libais import msg
 from libais.errors import (
     BadOperationError,
@@ -181,6 +183,30 @@ def test_jobs_survive_a_partition_and_the_death_of_all_nodes(new_cluster: NewClu
     with second:
         assert [take(two), take(two)] == [(b"kept", 2), (b"last", 1)]
         assert second.status("jobs").messages == 0
+
+
+@pytest.mark.tier("all")
+def test_queue_does_not_seem_empty_while_durable_state_waits(new_cluster: NewCluster) -> None:
+    cluster = new_cluster("aa", Settings(totem=dict(SETTINGS.totem), quorum={"two_node": 1}))
+    cluster.start()
+    with inside(cluster[1]), msg.Handle(retry_for=PATIENT) as handle, libais.connect() as connection:
+        jobs, plain = handle.work_queue("jobs"), handle.open("plain", create=True, durable=True)
+        connected = connection.queue("jobs")
+        jobs.put_many([b"a", b"b", b"c"])
+        handle.send("plain", b"a")
+        cluster[2].kill()
+        text = "Durable state is waiting for node 2"
+        wait_until(lambda: text in cluster[1].log.text(cluster[1].started_at), PATIENT, text)
+        calls = [jobs.get, plain.get, connected.get, lambda timeout: plain.get_many(2, timeout)]
+        calls += (lambda timeout, one=one: asyncio.run(one.aget(timeout)) for one in (jobs, plain))
+        for call, timeout in product(calls, (0, 0.1)):
+            with pytest.raises(TimedOutError, match="durable state is unavailable") as raised:
+                call(timeout)
+            assert not isinstance(raised.value, msg.EmptyError)
+        cluster[2].start()
+        assert (jobs.get(PATIENT).data, plain.get(PATIENT).data) == (b"a", b"a")
+        with pytest.raises(msg.EmptyError):
+            plain.get(0)
 
 
 def _lacks_quorum(queue: msg.WorkQueue) -> bool:

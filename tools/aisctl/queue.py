@@ -13,7 +13,7 @@ from aisexec_tools.aisctl import output
 from aisexec_tools.compat import msg as tables
 from libais import msg
 from libais._common.sa_types import decode
-from libais.errors import NotExistError
+from libais.errors import NoQuorumError, NotExistError, TryAgainError
 
 
 @contextmanager
@@ -26,6 +26,11 @@ def _connect(name: str = "") -> Iterator[msg.Handle]:
         raise output.CommandError(
             f"there is no queue {name!r}; `aisctl queue list` shows all of them"
         ) from None
+    except NoQuorumError:
+        raise
+    except TryAgainError:
+        text = "the queues cannot be used now; `aisctl status` shows what the cluster is waiting for"
+        raise output.CommandError(text, output.TEMPORARY) from None
 
 
 @click.command()

@@ -207,6 +207,14 @@ class Reading:
             return 0, b""
         return reader.first()
 
+    def is_blocked(self, reader: Reader) -> bool:
+        """Return True if a queue waits for durable state or for quorum, so that it only seems empty."""
+        lacks_quorum = self.paused and self._context.options.votequorum and not self._context.quorate
+        return lacks_quorum or (self.persistence is not None and self.persistence.blocks(reader.queue))
+
+    def _timeout_error(self, reader: Reader) -> CsError:
+        return CsError.TRY_AGAIN if self.is_blocked(reader) else CsError.TIMEOUT
+
     def _advance(self, reader: Reader, priority: int) -> int:
         self.read += 1
         if reader.announced:
@@ -226,7 +234,7 @@ class Reading:
         ticket = ticket or next(self._numbers)
         reader.waiting[ticket] = call
         self._tickets.add(ticket, call)
-        self._timeouts.set(until - self._context.now, ticket)
+        self._timeouts.set(max(0.0, until - self._context.now), ticket)
         if asks:
             self._tickets.claim(call.client._replace(id=client), ticket)
         else:
@@ -262,7 +270,7 @@ class Reading:
     def _on_timeout(self, ticket: int) -> None:
         call = self._tickets.get(ticket)
         if isinstance(call, Get):
-            self.end_wait(ticket, call, CsError.TIMEOUT)
+            self.end_wait(ticket, call, self._timeout_error(call.reader))
 
     # Replication of removals.
 
@@ -332,7 +340,7 @@ class Reading:
             self._context.respond(held.client, received(held.request, CsError.INTERRUPT))
         elif self.take(held.reader, held.client, held.room, held.until, held.ticket):
             pass
-        elif held.until > self._context.now:
+        elif held.until > self._context.now or self.is_blocked(held.reader):
             self.wait(held.reader, held.client, held.room, held.until, held.ticket)
         else:
             self._context.respond(held.client, received(held.request, CsError.TIMEOUT))

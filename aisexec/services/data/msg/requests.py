@@ -584,7 +584,7 @@ class Requests:
             self._answer_get(conn, CsError.BAD_HANDLE)
         elif self.reading.take(reader, conn.client.id, room, until):
             pass
-        elif timeout <= 0:
+        elif timeout <= 0 and not self.reading.is_blocked(reader):  # a library retries a direct TRY_AGAIN
             self._answer_get(conn, CsError.TIMEOUT)
         elif self._has_too_many_calls(conn):
             self._answer_get(conn, CsError.NO_RESOURCES)

@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
 from aisexec_ipc.layouts.msg import (
     MsgAttributes,
     MsgCreationFlag,
@@ -140,6 +141,11 @@ class MsgProgram(JobProgram):
         """Skip a get or close if the queue could not be opened."""
         about = pending.about.about
         return None if pending.what in ("get", "close") and about[0] == self._refused else pending
+
+    def should_retry(self, pending: Pending) -> bool:
+        """A wait has used up its ticket, so its TRY_AGAIN is final."""
+        is_wait = pending.what == "get" and REQUEST_HEADER.unpack(pending.request).id == MsgRequest.WAIT
+        return not is_wait and super().should_retry(pending)
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """Handle a response: wait on a ticket if it has one, and reply if the message is a request."""

@@ -120,11 +120,15 @@ class Workers:
         """End a client's wait. The call is answered after any jobs that were granted meanwhile."""
         session.wants = False
         if not session.has_asked:
-            notify(self._context, session.client, WorkNotice.RESULT, call=call)
+            self._answer_cancel(session, call)
             return
         if not session.cancels:
             self._replica.submit(Want(session.worker, 0))
         session.cancels.append(call)
+
+    def _answer_cancel(self, session: Session, call: int) -> None:
+        error = CsError.TRY_AGAIN if self._replica.is_blocked(session.worker.name) else CsError.OK
+        notify(self._context, session.client, WorkNotice.RESULT, call=call, error=error)
 
     def settle(self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int]) -> None:
         """End the deliveries with these tags, and answer the call when that has been applied."""
@@ -210,7 +214,7 @@ class Workers:
 
     def _end_want(self, session: Session) -> None:
         for call in session.cancels:
-            notify(self._context, session.client, WorkNotice.RESULT, call=call)
+            self._answer_cancel(session, call)
         session.has_asked, session.cancels = False, []
 
     def on_settled(self, number: int, missed: int | None) -> None:
