@@ -68,7 +68,11 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
         handover.on_executive_connected()
         guard.on_executive_connected()
 
-    executives = Executives(loop, Path(path), handle, on_connected, lambda: guard.on_executive_disconnected())
+    def on_disconnected() -> None:
+        handover.on_executive_disconnected()
+        guard.on_executive_disconnected()
+
+    executives = Executives(loop, Path(path), handle, on_connected, on_disconnected)
     handover = Handover(release, executives.send)
     guard = Guard(loop, groups, record, executives.send)
     executives.attach(socket.socket(fileno=int(descriptor)))

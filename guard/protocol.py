@@ -341,6 +341,8 @@ class Recalled(NamedTuple):
     """The release of the executive that has started the guard."""
     is_busy: bool
     """False if the guard runs and stops nothing, so that a new one can replace it."""
+    is_late: bool = False
+    """True if the guard has had no executive for HANDOVER_TIMEOUT, and no new lease since."""
 
 
 class Alive(NamedTuple):

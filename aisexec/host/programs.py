@@ -145,7 +145,7 @@ class GuardedPrograms:
         """The warnings since a guard was last ready. Each is logged once, however many attempts fail."""
         self._renewed_at = float("-inf")
         self._release = VERSION
-        self._has_handed_over = False
+        self._has_handed_over = self._is_late = False
         self.handed_over = ""
         """What the previous executive has left with the guard."""
         self._reset()
@@ -173,7 +173,7 @@ class GuardedPrograms:
             self._socket.close()
             return False
         recalled = self._recall()
-        self.handed_over, self._release = recalled.text, recalled.release
+        self.handed_over, self._release, self._is_late = recalled.text, recalled.release, recalled.is_late
         if not recalled.is_busy:  # it has only waited for this executive, and may be of an older release
             self._socket.close()
             return False
@@ -197,7 +197,7 @@ class GuardedPrograms:
                         return report
                     if isinstance(report, protocol.Notice) and NOT_UNDERSTOOD in report.text:
                         return protocol.Recalled("", RELEASE_WITHOUT_HANDOVER, is_busy=True)
-        return protocol.Recalled("", "", is_busy=True)
+        return protocol.Recalled("", "", is_busy=True, is_late=True)
 
     def _start(self) -> None:
         """Start a new guard. May raise OSError."""
@@ -351,7 +351,7 @@ class GuardedPrograms:
         held, self._held = tuple(self._held), []
         pid = self._process.pid
         self._log(LOG_NOTICE, f"Reconnected to the guard (process {pid}), which runs {len(held)} components")
-        self._deliver(Resumed(held))
+        self._deliver(Resumed(held, self._is_late))
 
     def _lost(self, why: str) -> None:
         if self._socket.fileno() < 0:  # this guard is already being replaced

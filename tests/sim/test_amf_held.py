@@ -8,6 +8,7 @@ from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
 from aisexec.services.failover.amf.limits import HANDOVER_WAIT_MAX
 from aisexec.services.ledger.engine import Ledger
+from aisexec_guard.protocol import HANDOVER_TIMEOUT
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import Failover
@@ -76,6 +77,34 @@ def test_service_that_dies_while_the_daemon_is_down_is_restarted():
     cluster.pass_time(0.1)
     cluster.node("alpha").guard.kill("web", "program")
     assert cluster.runs("web", "alpha", within=2.0)
+
+
+@pytest.mark.tier("all", after=1)
+@pytest.mark.parametrize("is_cut_off", [True, False])
+def test_daemon_that_is_back_late_restarts_nothing_without_a_term(is_cut_off):
+    """The operator has given up on the daemon, and has ended the service instead of cutting the power."""
+    cluster = pair("service web {\n run = /usr/sbin/nginx\n}\n", {})
+    cluster.node("alpha").restart(HANDOVER_TIMEOUT + 1)
+    cluster.pass_time(5)
+    cluster.node("alpha").guard.kill("web", "program")
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert cluster.runs("web", "beta")
+    if is_cut_off:
+        cluster.partition([1], [2])
+    since = len(cluster.history.records)
+    cluster.pass_time(HANDOVER_TIMEOUT)
+    cluster.node("alpha").guard.restart("kill")
+    cluster.pass_time(5)
+    assert not events(cluster, since, "runs", "ended")
+
+
+@pytest.mark.tier("all")
+def test_daemon_that_was_back_late_restarts_services_again_after_a_term():
+    cluster = pair(keys={})
+    cluster.node("alpha").restart(HANDOVER_TIMEOUT + 1)
+    cluster.pass_time(HANDOVER_TIMEOUT + 6)
+    without_quorum(cluster).node("alpha").guard.kill("web", "program")
+    assert cluster.runs("web", "alpha", within=0.5)
 
 
 def test_service_is_restarted_while_its_node_waits_for_a_fence():

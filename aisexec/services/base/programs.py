@@ -68,6 +68,8 @@ class Resumed(NamedTuple):
     """The first event after a daemon restart, instead of `Clean`, if components were left running."""
 
     held: tuple[Held, ...]
+    is_late: bool = False
+    """True after HANDOVER_TIMEOUT without a daemon. A guard of release 1.4.0 does not tell."""
 
 
 class GuardLost(NamedTuple):

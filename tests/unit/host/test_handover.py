@@ -87,3 +87,17 @@ def test_text_expires(monkeypatch, seconds, text):
     kept.on_executive_connected()
     kept.handle(protocol.Recall(), is_busy=False)
     assert sent == [protocol.Recalled(text, "9", False)]
+
+
+@pytest.mark.parametrize(("seconds", "is_late"), [(1.0, False), (protocol.HANDOVER_TIMEOUT, True)])
+def test_long_absence_is_reported_until_the_next_lease(monkeypatch, seconds, is_late):
+    sent = []
+    kept = handover.Handover("9", sent.append)
+    monkeypatch.setattr(handover, "now", lambda: 0.0)
+    for lease in (0.0, seconds + 1, 0.0):
+        kept.on_executive_disconnected()
+        monkeypatch.setattr(handover, "now", lambda: seconds)
+        kept.on_executive_connected()
+        kept.handle(protocol.Recall(), is_busy=True)
+        assert not kept.handle(protocol.Lease(lease), is_busy=True)
+    assert [one.is_late for one in sent] == [is_late, is_late, False]

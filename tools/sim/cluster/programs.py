@@ -138,6 +138,7 @@ class SimulatedPrograms:
         """True if the components in `_kept` may survive the executive's exit."""
         self._leaves_running = False
         self._handed_over, self._handed_over_at = "", 0.0
+        self._late_at, self._is_late = float("inf"), False
         self.release = VERSION
         self.by_systemd: dict[str, bool] = {}
         """The systemd units that were started at boot, and whether each can be stopped."""
@@ -305,6 +306,7 @@ class SimulatedPrograms:
         self._node.machine.is_restarting, self._node.machine.has_earlier_guard = False, self.any
         is_in_time = self._node.world.now < self._handed_over_at + HANDOVER_TIMEOUT
         self._node.machine.handed_over, self._handed_over = self._handed_over if is_in_time else "", ""
+        self._is_late |= self._node.world.now >= self._late_at and self.release != RELEASE_WITHOUT_HANDOVER
         self._begin("it begins")
 
     def _begin(self, why: str) -> None:
@@ -331,13 +333,14 @@ class SimulatedPrograms:
         """Report the kept components to a new executive, followed by the exits of those that have died."""
         others = (Held(component, "", 0) for component in self._held.keys() - self._kept.keys())
         dead = [Ended(*self._dead[component], "") for component in self._kept if component in self._dead]
-        self._emit(Resumed((*self._kept.values(), *sorted(others))))
+        self._emit(Resumed((*self._kept.values(), *sorted(others)), self._is_late))
         for event in dead:
             self._emit(event)
 
     def on_executive_exited(self, how: str) -> None:
         """Handle the executive's exit. `how` is as in its history record; "lost" means a power loss."""
         self._owner, self._awaits_heard = None, False
+        self._late_at = self._node.world.now + HANDOVER_TIMEOUT
         self._notifier.kill()
         self._unit_watches.clear()
         self.allow_pause(0.0)
@@ -568,6 +571,7 @@ class SimulatedPrograms:
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
         self._requested_until, self._outlives = self._node.common(until), outlives
+        self._is_late &= self._requested_until <= self._node.world.now
         if self._owner is not None:
             self._hold_until(self._requested_until)
 

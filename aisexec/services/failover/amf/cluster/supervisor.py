@@ -107,6 +107,7 @@ class Supervisor:
             host.mode = Mode.RUN
         else:
             host.mode = Mode.HOLD
+        host.is_back_late &= host.mode is not Mode.RUN
         self._handover.update(host.mode)
         if status.is_leaving and not self._handover.is_running:
             host.mode = Mode.STOP
@@ -313,6 +314,7 @@ class Supervisor:
     def on_guard_resumed(self, event: Resumed) -> None:
         """Take over the services that the guard has kept running since an earlier daemon."""
         self.readoption.start()
+        self._local.host.is_back_late = event.is_late
         self._unfencing.on_services_resumed()
         self._local.on_guard_resumed(event.held)
         self._on_guard_ready()

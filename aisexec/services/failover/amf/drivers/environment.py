@@ -42,6 +42,8 @@ class Host:
     mode: Mode = Mode.STOP
     is_supervising: bool = False
     """True if units look after what they hold even in mode HOLD. The guard enforces the lease on that."""
+    is_back_late: bool = False
+    """True from a long absence of the daemon until mode RUN. An operator may have written the node off."""
     recorded_primaries: set[int] = field(default_factory=set)
     """The groups for which enough disks record this node as the primary, so that it may be promoted."""
     unfencing_problem: str = ""

@@ -234,7 +234,7 @@ class LocalUnit:
         """True if the unit recovers from faults although its mode is HOLD."""
         if not (self.held and self.mode is Mode.HOLD and self.is_supervised):
             return False
-        if self.outdated or self.components != self.config.components:
+        if self.outdated or self.components != self.config.components or self.env.host.is_back_late:
             return False
         table = self.env.host.table
         return not any(table.conflicts(instance, self.config.number) for instance in self.assignments)
