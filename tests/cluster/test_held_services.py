@@ -64,7 +64,7 @@ def pair(tmp_path: Path, fence: Fence) -> Iterator[WebCluster]:
 
 
 @pytest.mark.tier("all")
-def test_survivor_without_quorum_restarts_a_service(
+def test_survivor_without_quorum_restarts_a_service_and_alerts_its_failure(
     pair: WebCluster, fence: Fence, tmp_path: Path
 ) -> None:
     survivor, first = pair.nodes[1], pair.wait_for().pid
@@ -77,6 +77,10 @@ def test_survivor_without_quorum_restarts_a_service(
     wait_until(lambda: contents(pair.checked).strip() == str(first), TIMEOUT, pair.logs)
     os.kill(first, signal.SIGKILL)
     assert pair.wait_for(lambda answer: answer.pid != first).node == "node1"
+
+    script(tmp_path / "slow.sh", "#!/bin/sh\nexit 1\n")
+    os.kill(int(contents(tmp_path / "slow.pid")), signal.SIGKILL)
+    wait_until(lambda: "slow has failed on node1" in contents(tmp_path / "alerts"), 2 * TIMEOUT, pair.logs)
 
 
 @pytest.mark.tier("ci")

@@ -11,6 +11,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec_guard.protocol import HANDOVER_TIMEOUT
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
+from aisexec_tools.sim.cluster.notifier import BEGINS
 from tests.harness.failover import Failover
 
 pytestmark = pytest.mark.tier("ci")
@@ -179,6 +180,25 @@ def test_primary_is_not_promoted_again_without_a_term():
     assert not events(cluster, since, "runs", "promoted")
     assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.wait(lambda: events(cluster, since, "promoted"), 30.0)
+
+
+def service_alerts(cluster, since):
+    found = (one for one in cluster.history.records[since:] if isinstance(one, Notified))
+    return [one.content[-1] for one in found if one.event == BEGINS and one.content[2].startswith("service")]
+
+
+def test_lasting_failures_are_alerted_without_quorum():
+    cluster = without_quorum(pair("alert = /bin/page\n" + WEB + DB))
+    since, guard = len(cluster.history.records), cluster.node("alpha").guard
+    guard.kill("web", "program")
+    cluster.pass_time(5)
+    assert not service_alerts(cluster, since), "a quick restart is no event with quorum either"
+    guard.inject("fail", "web", 30)
+    guard.kill("web", "program")
+    guard.kill("db")
+    cluster.pass_time(40)
+    failed = sorted(one.partition(":")[0] for one in service_alerts(cluster, since))
+    assert failed == ["db has failed on alpha", "web has failed on alpha"]
 
 
 # Shutdown.

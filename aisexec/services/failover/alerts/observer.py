@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from aisexec.config.types.cluster import EventKind, Instance
 from aisexec.services.base.service import Context
 from aisexec.services.failover.alerts.commands import printable
+from aisexec.services.failover.alerts.held import Held, held_here
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.alerts.limits import (
     EVENT_TEXT_MAX,
@@ -106,8 +107,13 @@ class Observer:
             return
         yield from self._of_quorum(view)
         if not self.has_quorum:
+            compared = {QUORUM}
+            for instance in view.table.cluster.instances:
+                if (held := held_here(self._amf.local, instance)) is not None:
+                    compared.add(HEALTH + instance.label)
+                    yield from self._of_held(view, instance, held)
             for since in (self._differs_since, self._settled_since):
-                for subject in since.keys() - {QUORUM}:
+                for subject in since.keys() - compared:
                     del since[subject]
             return
         for nodeid in sorted({*self._context.options.addresses, *view.table.nodes}) if not first else ():
@@ -117,7 +123,11 @@ class Observer:
         for instance in instances[first:end]:
             health = service_health(view, instance)
             yield from self._of_place(view, instance, health)
-            yield from self._of_health(view, instance, health)
+            held = None if view.table.may_assign else held_here(self._amf.local, instance)
+            if held is not None and held.failure:
+                yield from self._of_held(view, instance, held)
+            else:
+                yield from self._of_health(view, instance, health)
         self._next_service = end if end < len(instances) else 0
 
     # Comparing.
@@ -241,6 +251,24 @@ class Observer:
             text = f"{health.name} has moved from {source} to {target}. {_last_start(view, instance)}"
             nodeid = _nodeid(view, min(new - old))
             yield self._event(subject, state, EventKind.SERVICE_MOVED, text, health.name, nodeid)
+
+    def _of_held(self, view: View, instance: Instance, held: Held) -> Iterator[Change]:
+        """Report that a service has failed on this node, or works again, although the ring may not act."""
+        name, here = instance.label, view.names[view.nodeid]
+        subject, failed, healthy = HEALTH + name, Health.FAILED.name, Health.HEALTHY.name
+        before = self._state(subject)
+        if held.failure and before is None:
+            yield self._silent(subject, healthy)  # this node has held it, so it is not a new service
+        elif held.failure:
+            if self._is_due(subject, failed, in_transition=held.is_restarting):
+                outlook = "It is being restarted." if held.is_restarting else "Its recovery needs quorum."
+                text = f"{name} has failed on {here}: {held.failure}. {outlook} Run aisctl status on {here}."
+                yield self._event(subject, failed, EventKind.SERVICE_FAILED, text, name, view.nodeid)
+        elif before != failed:
+            self._is_due(subject, before or "")
+        elif self._is_due(subject, healthy):
+            text = f"{name} runs again on {here}."
+            yield self._event(subject, healthy, EventKind.SERVICE_RECOVERED, text, name, view.nodeid)
 
     def _of_health(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = HEALTH + health.name, health.state.name
