@@ -7,6 +7,7 @@ import pytest
 from aisexec.services.data.msg.engine import Msg
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.ledger.engine import Ledger
+from aisexec_tools.sim.checkers.standing import must_serve
 from aisexec_tools.sim.cluster.history import Notified, QuorumState, Regular, Started, Stored, Violation
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.faults import make_plan
@@ -61,6 +62,16 @@ def test_corosync_node_votes_but_is_not_taken_for_aisexec() -> None:
     assert (1, 3) in quorate_rings(simulation)
     assert simulation.network.nodes[1].executive.sync.aisexec_members == {1}
     assert Msg.id not in simulation.network.nodes[3].executive.services
+
+
+@pytest.mark.parametrize(("restart", "is_due"), [("", True), ("5 crash 1\n6 start 1", False)])
+def test_takeover_with_a_corosync_voter_is_due_only_in_a_continued_term(restart: str, is_due: bool) -> None:
+    simulation = simulated(text(3, f"4.9 crash 2\n{restart}", before="0 corosync 3"))
+    history = simulation.network.history
+    assert set(history.alive) == {1, 3}
+    assert must_serve(history) is is_due
+    ledger = simulation.network.nodes[1].executive.services[Ledger.id]
+    assert bool(ledger.decision.clear) is is_due
 
 
 @pytest.mark.parametrize(

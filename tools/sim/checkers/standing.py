@@ -106,6 +106,9 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
     if _has_had_maintenance(history):
         return False
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
+    with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
+    if not any(_has_kept_majority(history, tenure) for tenure in with_ledger):
+        empty |= history.corosync.intersection(members)  # in a fresh term, rule EMPTY applies to them too
     return not empty or is_majority(history, _intact(history, members) - empty)
 
 
