@@ -10,15 +10,16 @@ from typing import Final
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values
+from aisexec.config.types.agent_metadata import advised_stop_timeout
 from aisexec.config.types.cluster import Cluster, Component
-from aisexec.config.types.failover_time import Loss, failover_times
+from aisexec.config.types.failover_time import RESET_FACTOR, Loss, failover_times
 from aisexec.config.types.stop_time import node_stop_stages, unit_stop_time, with_awaited
-from aisexec.services.corosync.watchdog.engine import RESET_FACTOR
-from aisexec.services.failover.amf.drivers.ocf import with_agent_timeouts
-from aisexec_ipc.health import abbreviate
 
 Describe = Callable[[str], str]
 """Returns the metadata of the OCF agent with this path. Raises ValueError if it has none."""
+
+NAMES_MAX: Final = 8
+"""The most services that a line names."""
 
 TIMES_MAX: Final = 8
 """The most different times that a report lists. The fastest services share the last line."""
@@ -81,7 +82,8 @@ def _line(loss: Loss, names: list[str]) -> str:
     time = f"{failover_times(loss).at_most:.1f} s{'' if loss.fence_delay is None else ' + fencing'}"
     *others, last = _waits(loss)
     waits = f"{', '.join(others)} and {last}" if others else last
-    return f"{abbreviate(names)}: at most {time} after a node fails, waiting for {waits}"
+    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    return f"{', '.join(names[:NAMES_MAX])}{more}: at most {time} after a node fails, waiting for {waits}"
 
 
 def _waits(loss: Loss) -> Iterator[str]:
@@ -111,8 +113,7 @@ def _stop_times(cluster: Cluster, describe: Describe) -> dict[int, float]:
             return ""
 
     def timeout(agent: Component) -> float:
-        described = "" if agent.times.terminate else metadata(agent.instantiate[0])
-        return with_agent_timeouts(agent, described).times.terminate
+        return agent.times.terminate or advised_stop_timeout(metadata(agent.instantiate[0]))
 
     @cache
     def of_node(nodeid: int) -> float:

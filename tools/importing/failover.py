@@ -7,9 +7,9 @@ from typing import Final
 from aisexec.config.failover_report import Describe, takeover_lines
 from aisexec.config.live_totem import live_totem
 from aisexec.config.problems import Problems
+from aisexec.config.types.agent_metadata import STOP_TIMEOUT
 from aisexec.config.types.failover_time import Loss
 from aisexec.config.types.stop_time import agents_of
-from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
 from aisexec_tools.importing.accounting import Result
 from aisexec_tools.importing.translation.draft import ANY_NODES, build
 

@@ -15,6 +15,12 @@ QNETD_WAIT: Final = 1.2
 The device sends a heartbeat after 0.8 timeouts, and the server gives it up after 1.5 heartbeats.
 """
 
+FENCE_DELAY_MS: Final = 5000
+"""The default of `amf.fence_delay`."""
+
+RESET_FACTOR: Final = 2
+"""A takeover waits this many watchdog timeouts, because keepalives take time and some devices fire late."""
+
 MESSAGE_TIME: Final = 0.3
 """Seconds allowed on a local network for the messages that form a ring, move a vote and assign a service."""
 

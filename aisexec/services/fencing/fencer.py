@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Set
 from functools import partial
 from typing import Final, NamedTuple
 
+from aisexec.config.types.failover_time import FENCE_DELAY_MS
 from aisexec.services.base.lease import configured_lease
 from aisexec.services.base.service import Context
 from aisexec.services.fencing.engine import FenceMonitor
@@ -31,9 +32,6 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
-
-FENCE_DELAY_MS: Final = 5000
-"""The default of `amf.fence_delay`."""
 
 STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""

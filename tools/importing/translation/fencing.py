@@ -9,9 +9,9 @@ from typing import Final
 
 from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
 from aisexec.config.limits import LINE_LENGTH_MAX
+from aisexec.config.types.failover_time import FENCE_DELAY_MS
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
-from aisexec.services.fencing.fencer import FENCE_DELAY_MS
 from aisexec_tools.importing.accounting import Element, Outcome
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster

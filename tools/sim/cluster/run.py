@@ -10,11 +10,12 @@ from dataclasses import dataclass, fields, replace
 from itertools import takewhile
 from typing import Any
 
+from aisexec.config.types.failover_time import RESET_FACTOR
 from aisexec.config.types.lease_length import lease_length, takeover_time
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
-from aisexec.services.corosync.watchdog.engine import RESET_FACTOR, SELF_FENCE_KEY, TIMEOUT
+from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY, TIMEOUT
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.votes import TieBreaker

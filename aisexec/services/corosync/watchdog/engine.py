@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar, Final, NamedTuple
 
+from aisexec.config.types.failover_time import RESET_FACTOR
 from aisexec.icmap import Change, TrackEvent, ValueType, is_key, u32, u64
 from aisexec.limits import WATCHED_RESOURCES_MAX
 from aisexec.services.base.machine import Watchdog
@@ -30,8 +31,6 @@ TIMEOUT_MAX: Final = 120
 SELF_FENCE_KEY: Final = "amf.self_fence"
 SELF_FENCE_INTERVAL: Final = 0.5
 """Seconds between keepalives with self-fencing. It is short, so that a stop has nearly the whole timeout."""
-RESET_FACTOR: Final = 2
-"""The other nodes wait this many timeouts, because keepalives take time and some devices fire late."""
 
 LOG_ALERT: Final = 1
 

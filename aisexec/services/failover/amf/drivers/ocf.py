@@ -5,12 +5,13 @@ See resource-agent-api.md of the Open Cluster Framework, and Pacemaker's additio
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import Final, NamedTuple
 
+from aisexec.config.types.agent_metadata import STOP_TIMEOUT as STOP_TIMEOUT
+from aisexec.config.types.agent_metadata import action_seconds, advised_stop_timeout
+from aisexec.config.types.agent_metadata import parse_actions as parse_actions
 from aisexec.config.types.cluster import META, OCF_ROOT, Check, Component
 from aisexec.config.types.wrappers import STOP_REPLICA
 from aisexec.services.base.programs import Command, Ran
@@ -36,37 +37,8 @@ FEATURE_SET: Final = "3.16.2"
 """The feature set of Pacemaker 2.1.5, from which agents infer what the crm_* commands support."""
 
 METADATA_TIMEOUT: Final = 10.0
-START_TIMEOUT, STOP_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 60.0, 30.0, 20.0, 10.0
+START_TIMEOUT, MONITOR_TIMEOUT, NOTIFY_TIMEOUT, MONITOR_INTERVAL = 60.0, 30.0, 20.0, 10.0
 """The default timeouts and monitor interval in seconds, used if neither amf.conf nor the agent sets them."""
-
-METADATA_CACHE_SIZE: Final = 64
-"""The number of agents whose parsed metadata is cached."""
-
-_ACTION: Final = re.compile(r"<action\b([^>]*)>")
-_ATTRIBUTE: Final = re.compile(r"""([\w-]+)\s*=\s*["']([^"']*)["']""")
-_TIME: Final = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|msec|s|sec|m|min|h|hr)?")
-_SECONDS: Final = {"ms": 0.001, "msec": 0.001, "m": 60.0, "min": 60.0, "h": 3600.0, "hr": 3600.0}
-_PROMOTED_ROLES: Final = ("Promoted", "Master")
-
-
-@lru_cache(maxsize=METADATA_CACHE_SIZE)
-def parse_actions(metadata: str) -> Mapping[str, Mapping[str, str]]:
-    """Return the attributes of each action in an agent's metadata.
-
-    An action for the promoted role is listed under its own key, such as `monitor promoted`.
-    """
-    actions: dict[str, Mapping[str, str]] = {}
-    for attributes in _ACTION.findall(metadata):
-        words = dict(_ATTRIBUTE.findall(attributes))
-        promoted = " promoted" if words.get("role") in _PROMOTED_ROLES else ""
-        actions.setdefault(words.get("name", "") + promoted, words)
-    return actions
-
-
-def action_seconds(action: Mapping[str, str], key: str) -> float:
-    """Return a duration attribute of an action in seconds, or 0 if it is missing or malformed."""
-    match = _TIME.fullmatch(action.get(key, "").strip())
-    return float(match[1]) * _SECONDS.get(match[2], 1.0) if match else 0.0
 
 
 def action_timeout(component: Component, metadata: str, action: str, default: float) -> float:
@@ -91,7 +63,7 @@ def with_agent_timeouts(component: Component, metadata: str, *, promoted: bool =
         component,
         times=times._replace(
             instantiate=times.instantiate or found("start", "timeout") or START_TIMEOUT,
-            terminate=times.terminate or found("stop", "timeout") or STOP_TIMEOUT,
+            terminate=times.terminate or advised_stop_timeout(metadata),
         ),
         check=check._replace(
             period=check.period or found(monitor, "interval") or MONITOR_INTERVAL,
