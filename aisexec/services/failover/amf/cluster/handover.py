@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from aisexec.config.types.cluster import Kind
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.drivers.environment import Mode
@@ -38,6 +39,8 @@ class Handover:
     def begin(self) -> None:
         """Ask the cluster to move this node's services, if every member can apply that request."""
         status, host = self._status, self._local.host
+        if self._runs_proxied:  # only mode STOP terminates such components before their proxy
+            return
         if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
             self._patience = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
             self._send(NodeStopping(status.ring_seq))
@@ -57,6 +60,12 @@ class Handover:
         if self._patience is not None:
             self._patience.cancel()
         self._patience = None
+
+    @property
+    def _runs_proxied(self) -> bool:
+        units = self._local.neighbours.units.values()
+        running = ((unit, one) for unit in units for one in unit.components if one.name in unit.running)
+        return any(one.kind is Kind.EXTERNAL and unit.controls(one) for unit, one in running)
 
     @property
     def _can_proceed(self) -> bool:
