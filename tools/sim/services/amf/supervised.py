@@ -17,7 +17,7 @@ UNSTOPPABLE: Final = "unstoppable"
 
 _EVENTS: Final = ("runs", "ended", UNSTOPPABLE)
 
-PATIENCE: Final = 2.0
+RESTART_TIME: Final = 2.0
 """The seconds in which a running daemon has to react. The longest pause before a restart is one second."""
 
 
@@ -36,7 +36,7 @@ def check(history: History) -> None:
     for record in history.records:
         for key, death in died.items():
             since = max(death.at, up_since.get(key[0], inf))
-            until = since + PATIENCE
+            until = since + RESTART_TIME
             is_due = until < min(record.at, maintained_at) and running[key] and key not in unstoppable
             if is_due and not any(begin < until and since < end for begin, end, _ in history.pauses):
                 text = f"{name(death.incarnation)} holds {key[1]!r} but does not restart {death.content[0]!r}"

@@ -28,13 +28,13 @@ class Handover:
         self._send = send
         self._local = local
         self._on_overdue = on_overdue
-        self._patience: Alarm | None = None
+        self._deadline: Alarm | None = None
         """Set for the whole handover, and pending for HANDOVER_WAIT_MAX."""
 
     @property
     def is_running(self) -> bool:
         """True while the scheduler moves this node's services."""
-        return self._patience is not None
+        return self._deadline is not None
 
     def begin(self) -> None:
         """Ask the cluster to move this node's services, if every member can apply that request."""
@@ -42,24 +42,24 @@ class Handover:
         if self._runs_proxied:  # only mode STOP terminates such components before their proxy
             return
         if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
-            self._patience = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
+            self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
             self._send(NodeStopping(status.ring_seq))
 
     def update(self, mode: Mode) -> None:
         """End the handover if it is complete or stuck. `mode` is what the node would do if it stayed."""
-        if self._patience is None:
+        if self._deadline is None:
             return
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]
-        is_overdue = not self._patience.pending and any(unit.is_assigned_active for unit in units)
+        is_overdue = not self._deadline.pending and any(unit.is_assigned_active for unit in units)
         is_complete = not any(unit.assignments for unit in units)
         if is_complete or is_overdue or mode is not Mode.RUN or not self._can_proceed:
             self.end()
 
     def end(self) -> None:
-        """End the handover for good, because units that have stopped meanwhile must not start again."""
-        if self._patience is not None:
-            self._patience.cancel()
-        self._patience = None
+        """End the handover. It cannot resume: units that have stopped meanwhile must not start again."""
+        if self._deadline is not None:
+            self._deadline.cancel()
+        self._deadline = None
 
     @property
     def _runs_proxied(self) -> bool:
