@@ -53,8 +53,7 @@ class Database:
         service = replaced(service, "@15-main.service", f"@{version}-main.service\n{SLOW_UNIT}")
         lab.write("/etc/corosync/amf.conf", service)
         lab.run(example("drbd", "aisctl config check") + "sync")
-        self.check()
-        self.wait_healthy()
+        self.find_active()
 
     def use_self_fencing(self) -> None:
         """Replace the fence device by a quorum device on the host and a watchdog."""
