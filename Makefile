@@ -24,7 +24,7 @@ export PYTHONDONTWRITEBYTECODE =
 export PYTHONPYCACHEPREFIX ?= $(CURDIR)/build/pycache
 bin = $(VENV)/bin
 # The compiled modules, found in the same way as in setup.py.
-folders = ipc aisexec tools
+folders = guard ipc aisexec tools
 modules = $(sort $(shell find $(folders) -name '_*.pyx'))
 sources = setup.py $(modules) $(sort $(shell find $(folders) -name '*.pxd')) \
 	$(wildcard ipc/*.h) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c

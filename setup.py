@@ -24,7 +24,7 @@ from pathlib import Path
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-FOLDERS = ("ipc", "aisexec", "tools")
+FOLDERS = ("guard", "ipc", "aisexec", "tools")
 """The folders that hold compiled modules. The Makefile lists them too."""
 TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
@@ -102,7 +102,7 @@ CLIENT_LIBRARY = Extension(
 
 def link_packages() -> None:
     """Link the installed package names to their folders, for Cython, mypy and imports from the checkout."""
-    for folder in ("guard", *FOLDERS):
+    for folder in FOLDERS:
         if folder in NAMES and not os.path.lexists(NAMES[folder]):
             os.symlink(folder, NAMES[folder])
 

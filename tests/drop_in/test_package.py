@@ -132,7 +132,8 @@ def test_content(package: Path) -> None:
     }
     assert wanted <= set(files)
     assert "/etc/corosync/corosync.conf" not in files, "the package must not configure a cluster"
-    compiled = {path.stem for top in ("aisexec", "ipc", "tools") for path in (ROOT / top).rglob("_*.pyx")}
+    tops = ("aisexec", "guard", "ipc", "tools")
+    compiled = {path.stem for top in tops for path in (ROOT / top).rglob("_*.pyx")}
     shipped = {Path(name).name.split(".")[0] for name in files if name.endswith(".so")}
     assert compiled <= shipped
     assert not [name for name in files if name.endswith((".pyx", ".pxd")) and "ipc/" in name]

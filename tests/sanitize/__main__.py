@@ -49,7 +49,7 @@ LONG_SEEDS: Final = "1-40"
 
 WHERE: Final = """\
 import importlib, pathlib, sys
-tops = ("aisexec_ipc", "aisexec", "aisexec_tools")
+tops = ("aisexec_guard", "aisexec_ipc", "aisexec", "aisexec_tools")
 for path in sorted(path for top in tops for path in pathlib.Path(top).rglob("_*.pyx")):
     module = importlib.import_module(".".join(path.with_suffix("").parts))
     if b"__asan_init" not in pathlib.Path(module.__file__).read_bytes():

@@ -80,12 +80,16 @@ def test_source_distribution_has_all_compiled_sources(tmp_path: Path) -> None:
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
     listed = {ROOT / line for line in (tmp_path / "aisexec.egg-info/SOURCES.txt").read_text().splitlines()}
     patterns = ("*.pyx", "*.pxd", "*.h", "[!_]*.c", "*.map")
-    folders = [ROOT / top for top in ("aisexec", "ipc", "libais", "tools")]
+    folders = [ROOT / top for top in ("aisexec", "guard", "ipc", "libais", "tools")]
     sources = {path for folder in folders for pattern in patterns for path in folder.rglob(pattern)}
     assert sources - listed == set()
 
 
-COMPILED = [path for top in ("aisexec_ipc", "aisexec") for path in sorted((ROOT / top).rglob("_*.pyx"))]
+COMPILED = [
+    path
+    for top in ("aisexec_guard", "aisexec_ipc", "aisexec")
+    for path in sorted((ROOT / top).rglob("_*.pyx"))
+]
 
 
 @pytest.mark.parametrize("path", COMPILED, ids=lambda path: str(path.relative_to(ROOT)))

@@ -1,0 +1,39 @@
+"""Linux's system calls and constants, taken from the C headers.
+
+CPython offers these calls only if the headers of its own build had them, and conda-forge's, for example, did
+not. The values of the constants may differ between architectures. Each function raises OSError on failure.
+"""
+
+from typing import Final
+
+FS_IOC_SHUTDOWN: Final[int]
+MCL_CURRENT: Final[int]
+MCL_FUTURE: Final[int]
+MCL_ONFAULT: Final[int]
+PR_SET_CHILD_SUBREAPER: Final[int]
+PR_SET_PDEATHSIG: Final[int]
+RB_AUTOBOOT: Final[int]
+RB_POWER_OFF: Final[int]
+SIOCGIFHWADDR: Final[int]
+SIOCGIFMTU: Final[int]
+SO_RCVBUFFORCE: Final[int]
+SO_SNDBUFFORCE: Final[int]
+WDIOC_GETSUPPORT: Final[int]
+WDIOC_GETTIMEOUT: Final[int]
+WDIOC_KEEPALIVE: Final[int]
+WDIOC_SETOPTIONS: Final[int]
+WDIOC_SETTIMEOUT: Final[int]
+WDIOF_SETTIMEOUT: Final[int]
+WDIOS_ENABLECARD: Final[int]
+
+def close_range(first: int, last: int) -> None:
+    """Close the descriptors from `first` up to and including `last`. It needs Linux 5.9."""
+
+def memfd_create(name: bytes) -> int:
+    """Return the descriptor of a new file in memory. It is closed on exec."""
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that becomes readable when the process ends. It needs Linux 5.3."""
+
+def pidfd_send_signal(pidfd: int, number: int) -> None: ...
+def prctl(option: int, value: int) -> None: ...
