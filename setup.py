@@ -40,7 +40,8 @@ PYTHON_PACKAGES = "python3-dev"
 RING = ["ipc/guard.c", "ipc/semaphore.c", "ipc/ring.c", "ipc/ring_files.c"]
 C_SOURCES = {"aisexec_ipc._ring": RING}
 
-FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter"]  # Cython generates many unused parameters.
+# Cython generates many unused parameters, and omits the fields that a newer Python has added to its types.
+FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter", "-Wno-missing-field-initializers"]
 
 
 SONAME = "libais.so.1"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import resource
 import signal
@@ -11,15 +10,12 @@ from contextlib import suppress
 from functools import cache
 from typing import Final, NoReturn
 
+from aisexec_guard._linux import PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG, close_range, memfd_create, prctl
 from aisexec_guard.groups import Group
 from aisexec_guard.identity import AS_GUARD, Identity, NotPreparedError, apply_identity
 
 INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG")
 """Variables that a child inherits from the guard, unless its component sets them."""
-
-PR_SET_PDEATHSIG: Final = 1
-PR_SET_CHILD_SUBREAPER: Final = 36
-"""prctl(2) options from linux/prctl.h."""
 
 LIMITS: Final = {
     resource.RLIMIT_NOFILE: (1024, 524288),
@@ -31,17 +27,16 @@ LIMITS: Final = {
 
 DESCRIPTORS_MAX: Final = 2**31 - 1
 
-_libc = ctypes.CDLL(None, use_errno=True)
-
 
 def adopt_orphans() -> None:
     """Make this process a subreaper, so that orphaned descendants become its children instead of init's."""
-    _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    with suppress(OSError):  # QEMU's user mode refuses it
+        prctl(PR_SET_CHILD_SUBREAPER, 1)
 
 
 def set_parent_death_signal(parent: int, number: int = signal.SIGKILL) -> None:
     """Have the kernel signal this process when its parent dies. Raises ProcessLookupError if it is dead."""
-    _libc.prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
+    prctl(PR_SET_PDEATHSIG, number)
     if os.getppid() != parent:
         raise ProcessLookupError
 
@@ -77,9 +72,7 @@ def _exec_child(
         _reset_signals()
         for target in (1, 2):
             os.dup2(output, target)
-        # The guard may have descriptors open above the child's limit.
-        os.closerange(3, report)
-        os.closerange(report + 1, DESCRIPTORS_MAX)
+        close_descriptors(keep=report)
         os.setsid()
         group.add(os.getpid())
         reset_scheduling()
@@ -100,11 +93,27 @@ def _exec_child(
         os._exit(127)
 
 
+def close_descriptors(keep: int) -> None:
+    """Close all descriptors from 3 on, except `keep`. They may lie above the process's limit.
+
+    os.closerange would try each of two billion numbers if Python or the kernel lacks close_range(2).
+    """
+    try:
+        if keep > 3:
+            close_range(3, keep - 1)
+        close_range(max(3, keep + 1), DESCRIPTORS_MAX)
+    except OSError:
+        for fd in map(int, os.listdir("/proc/self/fd")):
+            if fd >= 3 and fd != keep:
+                with suppress(OSError):  # the list includes the descriptor through which it was read
+                    os.close(fd)
+
+
 def input_file(text: str) -> int:
     """Return the descriptor of an anonymous file that contains `text`."""
     if not text:
         return os.open(os.devnull, os.O_RDONLY)
-    file = os.memfd_create("input")
+    file = memfd_create(b"input")
     os.write(file, text.encode("utf-8", "surrogateescape"))
     os.lseek(file, 0, os.SEEK_SET)
     return file

@@ -22,6 +22,7 @@ from aisexec_guard.links import Links
 from aisexec_guard.loop import Loop, Timer, now
 from aisexec_guard.mounts import Mounts
 from aisexec_guard.protocol import (
+    HUNG_BEFORE_EXEC,
     TEXT_MAX,
     UNKNOWN_STATUS,
     AddAddress,
@@ -44,6 +45,7 @@ from aisexec_guard.protocol import (
     Run,
     Start,
     Started,
+    StartTimeout,
     Stop,
     StopFailed,
     Stopped,
@@ -117,6 +119,7 @@ class Guard:
         self._queue: deque[Request] = deque()
         """Requests that have not been executed yet, in order of arrival."""
         self._working = False
+        self._start_timeout = 0.0
         self._lease = float("-inf")
         self._expiry: Timer | None = None
         self._clean_acknowledged = True
@@ -138,6 +141,7 @@ class Guard:
         self._handlers: dict[type, Callable[[Any], object]] = {
             Run: self._run,
             Start: self._start,
+            StartTimeout: self._set_start_timeout,
             Stop: self._stop,
             Watch: watches.add,
             WatchUnit: self._unit_watches.add,
@@ -260,24 +264,34 @@ class Guard:
     def _await(self, job: Job, timeout: float, completed: Completed) -> None:
         """Call `completed` when a command exits, or when it times out and is killed."""
 
-        began_at = now()
-
         def on_timeout() -> None:
-            if job.component and job.leased and (self._freezer.is_frozen or self._loop.resumed_at > began_at):
-                self._await(job, timeout, completed)  # the command has not had its time
-                return
             job.on_exit = lambda: None
-            completed(-signal.SIGKILL, True, job.output.text())
+            completed(-signal.SIGKILL, True, HUNG_BEFORE_EXEC if job.is_before_exec else job.output.text())
             job.kill()
 
         def ended() -> None:
             assert job.status is not None
             completed(job.status, False, job.error[:TEXT_MAX] or job.output.text())
 
-        job.deadline = self._loop.call_later(timeout, on_timeout)
+        self._set_deadline(job, timeout, on_timeout)
         job.on_exit = ended
 
+    def _set_deadline(self, job: Job, timeout: float, on_timeout: Callable[[], object]) -> None:
+        began_at = now()
+
+        def on_deadline() -> None:
+            if job.component and job.leased and (self._freezer.is_frozen or self._loop.resumed_at > began_at):
+                self._set_deadline(job, timeout, on_timeout)  # the job has not had its time
+            else:
+                on_timeout()
+
+        job.deadline = self._loop.call_later(timeout, on_deadline)
+
+    def _set_start_timeout(self, request: StartTimeout) -> None:
+        self._start_timeout = request.seconds
+
     def _start(self, request: Start) -> None:
+        timeout, self._start_timeout = self._start_timeout, 0.0
         try:
             job = self._spawn_component(request)
         except OSError as error:
@@ -289,6 +303,15 @@ class Guard:
                 assert job.status is not None
                 self._report_exit(request.component, Ended(request.number, job.status, job.output.text()))
 
+        def on_timeout() -> None:
+            if job.is_before_exec:
+                job.error = f"{request.argv[0]} timed out: {HUNG_BEFORE_EXEC}"
+                job.on_exec()
+                job.mute()
+                job.kill()
+
+        if timeout:
+            self._set_deadline(job, timeout, on_timeout)
         job.on_exec = lambda: self._send(Started(request.number, job.error[:TEXT_MAX]))
         job.on_exit = ended
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 from collections.abc import Callable, Mapping, Sequence
 
 from aisexec_guard.child import start_child
@@ -60,6 +61,15 @@ class Job(Tree):
     def mute(self) -> None:
         """Disable the `on_exec` and `on_exit` callbacks. The `when_empty` callbacks still run."""
         self.on_exec = self.on_exit = lambda: None
+
+    @property
+    def is_before_exec(self) -> bool:
+        """True while the process has neither executed its program nor failed to."""
+        if self._error_pipe < 0:
+            return False
+        result = select.poll()  # the loop may not have noticed it yet
+        result.register(self._error_pipe, select.POLLIN)
+        return not result.poll(0)
 
     def on_reaped(self, status: int) -> None:
         """Record the main process's exit status and call `on_exit`."""

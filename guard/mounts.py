@@ -16,6 +16,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from aisexec_guard._linux import FS_IOC_SHUTDOWN
 from aisexec_guard.loop import Loop, Timer, now
 from aisexec_guard.mount_table import Entry, entries, entry_at, holders, users
 from aisexec_guard.processes import send_signal
@@ -32,9 +33,9 @@ LOG_INTERVAL: Final = 10.0
 UNMOUNT: Final = 'sync -f "$0"; exec umount "$0"'
 """The unmount script. It syncs first, so that the mount can still be shut down during writeback."""
 
-SHUT_DOWN: Final = """\
+SHUT_DOWN: Final = f"""\
 import fcntl, os, struct, sys
-fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY), 0x8004587D, struct.pack("I", 2))
+fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY), {FS_IOC_SHUTDOWN}, struct.pack("I", 2))
 """
 """A script for FS_IOC_SHUTDOWN with NOLOGFLUSH (linux/fs.h). It runs in a child, as the ioctl may block."""
 

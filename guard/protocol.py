@@ -21,6 +21,11 @@ SOCKET_SUFFIX: Final = ".socket"
 """Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
 NOT_UNDERSTOOD: Final = "does not understand the executive"
 """Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
+HUNG_BEFORE_EXEC: Final = (
+    "the process hung before the program was executed; check that the user database and the file systems of"
+    " its directory and its program respond"
+)
+"""The output of a command that has timed out without having been executed."""
 DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
 """The variable that tells an OCF agent how many milliseconds its action may take."""
 HANDOVER_TIMEOUT: Final = 30.0
@@ -72,6 +77,15 @@ class Start(NamedTuple):
     directory: str = "/"
     limits: dict[str, list[int]] = {}  # noqa: RUF012
     """`ending`, `user`, `directory` and `limits` mean the same as in Run."""
+
+
+class StartTimeout(NamedTuple):
+    """The next Start fails unless its program is executed within this many seconds. 0 means no limit.
+
+    There is no reply. This is not a field of Start, because an older guard would reject that whole request.
+    """
+
+    seconds: float
 
 
 class Stop(NamedTuple):
@@ -209,11 +223,11 @@ class Recall(NamedTuple):
 
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, AllowPause, Heard, WatchLink, HandOver, Recall,
+    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
-    | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall
+    | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
 )  # fmt: skip
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from aisexec_guard.handles import EXIT_POLL_INTERVAL, ProcessHandle
 from aisexec_guard.loop import Loop
 from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
 
@@ -23,8 +25,8 @@ class Watches:
     def __init__(self, loop: Loop, send: Callable[[Report], object]) -> None:
         self._loop = loop
         self._send = send
-        self._watched: dict[int, dict[int, int]] = {}
-        """For each request number, the pidfd of each watched process id."""
+        self._watched: dict[int, dict[int, ProcessHandle]] = {}
+        """For each request number, the handle of each watched process id."""
 
     def add(self, request: Watch) -> None:
         """Start watching a process and, if requested, its descendants."""
@@ -38,10 +40,10 @@ class Watches:
             self._scan(request)
 
     def remove(self, request: Unwatch) -> None:
-        """Cancel a watch and close its pidfds."""
-        for fd in self._watched.pop(request.number, {}).values():
-            self._loop.forget(fd)
-            os.close(fd)
+        """Cancel a watch and close its handles."""
+        for handle in self._watched.pop(request.number, {}).values():
+            self._loop.forget(handle.fd)
+            handle.close()
 
     def clear(self) -> None:
         for number in list(self._watched):
@@ -65,11 +67,21 @@ class Watches:
         self._loop.call_later(POLL_INTERVAL, partial(self._scan, request))
 
     def _follow(self, number: int, pid: int) -> None:
-        fd = os.pidfd_open(pid)
-        self._watched[number][pid] = fd
-        self._loop.watch(fd, partial(self._on_pidfd_readable, number, pid))
+        handle = self._watched[number][pid] = ProcessHandle(pid)
+        if handle.is_pidfd:
+            self._loop.watch(handle.fd, partial(self._on_exit, number, pid))
+        else:
+            self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
 
-    def _on_pidfd_readable(self, number: int, pid: int) -> None:
+    def _poll(self, number: int, handle: ProcessHandle) -> None:
+        if self._watched.get(number, {}).get(handle.pid) is not handle:
+            return
+        self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
+        with suppress(OSError):  # the guard may be out of descriptors for a moment
+            if handle.has_exited():
+                self._on_exit(number, handle.pid)
+
+    def _on_exit(self, number: int, pid: int) -> None:
         try:
             mine = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
         except ChildProcessError:

@@ -20,24 +20,23 @@ from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.base.machine import Memory, Watchdog
 from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
+from aisexec_guard._linux import (
+    RB_AUTOBOOT,
+    RB_POWER_OFF,
+    WDIOC_GETSUPPORT,
+    WDIOC_GETTIMEOUT,
+    WDIOC_KEEPALIVE,
+    WDIOC_SETOPTIONS,
+    WDIOC_SETTIMEOUT,
+    WDIOF_SETTIMEOUT,
+    WDIOS_ENABLECARD,
+)
 
-# linux/watchdog.h
-WDIOC_GETSUPPORT: Final = 0x80285700
-WDIOC_SETOPTIONS: Final = 0x80045704
-WDIOC_KEEPALIVE: Final = 0x80045705
-WDIOC_SETTIMEOUT: Final = 0xC0045706
-WDIOC_GETTIMEOUT: Final = 0x80045707
-WDIOF_SETTIMEOUT: Final = 0x0080
-WDIOS_ENABLECARD: Final = 0x0002
 MAGIC_CLOSE: Final = b"V"
 """The character that must be written before closing the watchdog, which would otherwise reset the machine."""
 
 _INFO = struct.Struct("=II32s")
 """struct watchdog_info: options, firmware version, identity."""
-
-RB_AUTOBOOT: Final = 0x01234567
-RB_POWER_OFF: Final = 0x4321FEDC
-"""reboot(2)"""
 
 Ioctl = Callable[[int, int, Any], Any]
 

@@ -6,8 +6,6 @@ still runs what a previous executive started is re-adopted, and services get `Re
 
 from __future__ import annotations
 
-import os
-import select
 import signal
 import socket
 import subprocess
@@ -33,6 +31,7 @@ from aisexec.version import VERSION
 from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.executives import find_guard
+from aisexec_guard.handles import ProcessHandle
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, Request
 
@@ -96,30 +95,18 @@ class Process(Protocol):
     def send_signal(self, number: int) -> None: ...
 
 
-class AdoptedProcess:
-    """A `Process` that a previous executive started, watched through a pidfd."""
-
-    def __init__(self, pid: int) -> None:
-        """Raise OSError if the process has already exited."""
-        self.pid = pid
-        self._fd = os.pidfd_open(pid)
-        self._end = select.poll()
-        self._end.register(self._fd, select.POLLIN)
+class AdoptedProcess(ProcessHandle):
+    """A `Process` that a previous executive started."""
 
     def poll(self) -> int | None:
         """Return None while the process is running, and 0 once it has exited."""
-        return 0 if self._end.poll(0) else None
+        return 0 if self.has_exited() else None
 
     def wait(self, timeout: float) -> int:
         """Wait for the process to exit, or raise subprocess.TimeoutExpired."""
-        if not self._end.poll(1000 * timeout):
+        if not self.has_exited(timeout):
             raise subprocess.TimeoutExpired("aisexec-guard", timeout)
         return 0
-
-    def send_signal(self, number: int) -> None:
-        """Send a signal to the process if it is still running."""
-        with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._fd, number)
 
 
 class GuardedPrograms:
@@ -400,6 +387,7 @@ class GuardedPrograms:
         self._begin(request, lambda problem: protocol.Ran(number, NOT_EXECUTED, False, problem))
 
     def start(self, number: int, component: str, command: Command) -> None:
+        self._send(protocol.StartTimeout(command.start_timeout))
         request = protocol.Start(number, component, *_parts(command), *_identity(command))
         self._begin(request, lambda problem: protocol.Started(number, problem))
 

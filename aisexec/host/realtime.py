@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from aisexec.totem.types import LOG_DEBUG, LOG_WARNING
+from aisexec_guard._linux import MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT
 
 Log = Callable[[int, str], None]
 
@@ -29,11 +30,6 @@ OPEN_FILES_WANTED: Final = 16384
 THREAD_STACK_SIZE: Final = 256 * 1024
 """The stack size of helper threads in bytes. It is small because stacks are locked in memory too."""
 
-# sys/mman.h; powerpc and sparc count from another bit.
-_MCL_SHIFT: Final = 13 if os.uname().machine.startswith(("ppc", "sparc")) else 0
-MCL_CURRENT: Final = 1 << _MCL_SHIFT
-MCL_FUTURE: Final = 2 << _MCL_SHIFT
-MCL_ONFAULT: Final = 4 << _MCL_SHIFT
 M_ARENA_MAX: Final = -8  # malloc.h
 CAP_IPC_LOCK: Final = 14  # linux/capability.h
 

@@ -10,19 +10,17 @@ from typing import Final
 
 from aisexec.net.base import Log
 from aisexec.totem.types import LOG_DEBUG, LOG_INFO, LOG_WARNING
+from aisexec_guard._linux import SIOCGIFMTU, SO_RCVBUFFORCE, SO_SNDBUFFORCE
 
 TC_PRIO_INTERACTIVE: Final = 6
 
-# linux/in.h, linux/in6.h, linux/sockios.h, asm-generic/socket.h; the socket module does not name them.
+# linux/in.h and linux/in6.h, which all architectures share. The socket module does not name them.
 IP_FREEBIND: Final = 15
 IP_MTU_DISCOVER: Final = 10
 IPV6_MTU_DISCOVER: Final = 23
 PMTUDISC_PROBE: Final = 3
-SIOCGIFMTU: Final = 0x8921
 IP_MULTICAST_ALL: Final = 49
 IPV6_MULTICAST_ALL: Final = 29
-SO_SNDBUFFORCE: Final = 32
-SO_RCVBUFFORCE: Final = 33
 
 _INT = struct.Struct("=i")
 _TIMEVAL = struct.Struct("@ll")

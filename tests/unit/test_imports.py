@@ -127,7 +127,10 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.exit_codes",
         "aisexec.icmap",
     },
-    "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec_ipc.ratelimit", "aisexec_ipc.layout"},
+    "aisexec.net": {
+        "aisexec.totem", "aisexec.exit_codes", "aisexec_guard._linux", "aisexec_ipc.ratelimit",
+        "aisexec_ipc.layout",
+    },
     "aisexec.config.types": {"aisexec.totem", *SHARED, *BORDER},
     "aisexec.services.base": BELOW_SERVICES,
     "aisexec.services": BELOW_SERVICES,
@@ -173,6 +176,8 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.host": {
+        "aisexec_guard._linux",
+        "aisexec_guard.handles",
         "aisexec.config.types",
         "aisexec.turn._environment",
         "aisexec.journal",

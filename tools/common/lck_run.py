@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import FrameType
 from typing import Final
 
+from aisexec_guard._linux import memfd_create
 from aisexec_guard.child import adopt_orphans
 from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIMEOUT, ReportKind
 from aisexec_guard.launch import launch
@@ -62,7 +63,7 @@ class Command:
 
     def _start(self) -> None:
         adopt_orphans()  # inherit the guard's children if it is killed
-        with self._guard_end as other, os.fdopen(os.memfd_create("command"), "w+b") as arguments:
+        with self._guard_end as other, os.fdopen(memfd_create(b"command"), "w+b") as arguments:
             arguments.write(b"\0".join(map(os.fsencode, self._argv)))
             arguments.seek(0)
             passed = other.fileno(), self._lock.handle.fileno(), arguments.fileno()

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, Protocol
 
 from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
 from aisexec_guard.protocol import HANDOVER_TIMEOUT as HANDOVER_TIMEOUT
+from aisexec_guard.protocol import HUNG_BEFORE_EXEC as HUNG_BEFORE_EXEC
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Clean as Clean
@@ -53,6 +54,8 @@ class Command(NamedTuple):
     """For `run`: the text passed on standard input."""
     last: bool = False
     """For `run`: when the guard stops everything itself, run `ending` only after all else has stopped."""
+    start_timeout: float = 0.0
+    """For `start`: the seconds within which the program must have been executed; 0 means no limit."""
 
 
 class Mount(NamedTuple):
@@ -93,6 +96,8 @@ def describe_exit(event: Ended | Ran) -> str:
 
 def describe_failure(event: Ran) -> str:
     """Return how a command failed: by timeout, signal or exit status."""
+    if event.timed_out and event.output == HUNG_BEFORE_EXEC:
+        return f"timed out: {event.output}"
     return "timed out" if event.timed_out else describe_exit(event)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Final, NamedTuple
 
-from aisexec.services.base.programs import Clean, ProgramEvent, Ran, describe_failure
+from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Clean, ProgramEvent, Ran, describe_failure
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
@@ -64,7 +64,7 @@ def problem_of(device: Device, result: Ran, expected: int = 0) -> str:
     if expected == IS_OFF and has_status(result, IS_ON):
         state = "powered on" if device.cuts_power else "connected"
         return f"{device.label} reports that the node is still {state}"
-    if result.timed_out:
+    if result.timed_out and result.output != HUNG_BEFORE_EXEC:
         return f"{device.label} timed out after {device.timeout:g} s"
     return f"{device.label} {describe_failure(result._replace(output=device.clean_output(result.output)))}"
 

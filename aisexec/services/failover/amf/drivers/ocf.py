@@ -14,7 +14,7 @@ from aisexec.config.types.agent_metadata import action_seconds, advised_stop_tim
 from aisexec.config.types.agent_metadata import parse_actions as parse_actions
 from aisexec.config.types.cluster import META, OCF_ROOT, Check, Component
 from aisexec.config.types.wrappers import STOP_REPLICA
-from aisexec.services.base.programs import Command, Ran
+from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.amf.names import resource_name
 
 RUNNING: Final = (0, 190)
@@ -146,7 +146,7 @@ def _action_variables(action: Action) -> dict[str, str]:
 def describe_result(event: Ran) -> str:
     """Return the meaning of an action's exit status, with the reason that the agent printed."""
     if event.timed_out:
-        return "timed out"
+        return describe_failure(event)
     lines = event.output.strip().splitlines()
     reasons = [line.removeprefix(EXIT_REASON) for line in lines if line.startswith(EXIT_REASON)]
     last = (reasons or lines or [""])[-1].strip()

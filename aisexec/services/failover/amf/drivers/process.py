@@ -102,7 +102,8 @@ class ProcessDriver:
             return "" if result.status == 0 else "it cannot be prepared"
         if component.kind is Kind.PROGRAM or component.aware:  # an SA-aware command may daemonise or not
             number = env.waiter.expect()
-            env.host.programs.start(number, component.name, self._command(component, component.instantiate))
+            command = self._command(component, component.instantiate)._replace(start_timeout=timeout)
+            env.host.programs.start(number, component.name, command)
             return (yield from self._await_start(component, number))
         return (yield from self._run(component, component.instantiate, timeout, keeps=True))
 
