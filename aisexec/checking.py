@@ -20,7 +20,9 @@ from aisexec.options import Options
 def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitCode:
     """Return the configuration to start with, or an exit status if the daemon must not or cannot start."""
     starts = not options.test and not options.explain
-    loaded, machine, config = read_configuration(options.config, thoroughly=options.test, will_fork=starts)
+    loaded, machine, config = read_configuration(
+        options.config, thoroughly=options.test, will_fork=starts, like_corosync=options.test
+    )
     if starts and loaded.may_pass:
         loaded, machine, config = _wait_for_network(options.config, loaded, machine)
     if options.test or config is None:
@@ -47,10 +49,11 @@ def read_configuration(
     will_fork: bool = False,
     replaced: Mapping[str, str | None] | None = None,
     strict: Sequence[str] = (),
+    like_corosync: bool = False,
 ) -> tuple[Loaded, Machine, Effective | None]:
     """Read the configuration and evaluate it for this machine. `thoroughly` adds the slow checks.
 
-    `replaced` is as in `load`, and `strict` lists the files as in `strictly_effective`. `will_fork` leaves
+    `replaced` is as in `load`; `strict` and `like_corosync` as in `strictly_effective`. `will_fork` leaves
     the RDMA port to the transport, because a device that is opened before a fork cannot be used after it.
     """
     loaded, machine = load(path, replaced=replaced), this_machine(interface_addresses())
@@ -59,7 +62,7 @@ def read_configuration(
     if thoroughly:
         machine = replace(machine, describe_agent=describe_agent, describe_resource=describe_resource)
         machine = searching_files(machine)
-    return loaded, machine, strictly_effective(loaded, machine, strict)
+    return loaded, machine, strictly_effective(loaded, machine, strict, like_corosync=like_corosync)
 
 
 def _wait_for_network(

@@ -17,7 +17,7 @@ from aisexec.config.keys import configuration_keys
 from aisexec.config.load import Loaded
 from aisexec.config.model import Effective
 from aisexec.diagnostics.blackbox import Blackbox
-from aisexec.diagnostics.log import LogError, Logger
+from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.refusal import log_refusal
 from aisexec.diagnostics.sampling import Sampler
 from aisexec.exit_codes import ExitCode
@@ -84,7 +84,7 @@ def run(
         if not foreground:
             startup = go_to_background()
         return _run(loaded, config, scheduling, pid_file, startup)
-    except (DaemonError, LogError) as error:
+    except DaemonError as error:
         print(f"aisexec: {error.text}", file=sys.stderr, flush=True)
         log_refusal(config.logging, [error.text], error.exit_code)
         startup.failed(error.exit_code)

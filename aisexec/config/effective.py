@@ -15,8 +15,8 @@ from aisexec.config.logging_section import derive_logging
 from aisexec.config.machine import Machine
 from aisexec.config.model import Effective, Network, Node, System
 from aisexec.config.network import derive_network, network_of_links
-from aisexec.config.no_nodelist import has_nodelist, local_node, member_addresses, node_named
-from aisexec.config.nodes import ResolvedNode, find_local, resolve_nodes
+from aisexec.config.no_nodelist import has_nodelist, local_node, node_named, resolve_members
+from aisexec.config.nodes import ResolvedNode, resolve_nodes
 from aisexec.config.paths import key_path
 from aisexec.config.problems import Problem, Problems, Where
 from aisexec.config.quorum import check_expected_votes, derive_quorum
@@ -45,9 +45,13 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     """Return the configuration and all problems. The configuration is None if the local node is unknown."""
     problems = Problems()
     root = loaded.values
-    nodes = resolve_nodes(root, machine, problems)
+    nodes, position = resolve_nodes(root, machine, problems)
     is_listed = has_nodelist(root)
-    local = _local_node(root, nodes, machine, problems) if is_listed else local_node(root, machine, problems)
+    if is_listed:
+        local = _local_node(root, nodes, position, machine, problems)
+    else:
+        local = local_node(root, machine, problems)
+    peer_names = tuple(name for node in nodes for name in node.names)
     known = nodes if is_listed or local is None else [local]
     machine = replace(machine, authkey_file=machine.authkey_file or key_path(loaded.path))
     # As in corosync, only nodes with an address count for the token timeout.
@@ -67,8 +71,9 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     elif local is not None:
         network = replace(derive_network(root, nodes, local, machine, problems), security=security)
         if not is_listed:
-            network = replace(network, member_addresses=member_addresses(root, local, machine, problems))
-    listed = tuple(Node(n.nodeid, str(n.address), n.name, n.votes) for n in nodes)
+            others, peer_names = resolve_members(root, local, machine, problems)
+            network = replace(network, member_addresses=others)
+    listed = tuple(Node(n.nodeid, n.first_text or n.names[0].name, n.name, n.votes) for n in nodes)
     amf, here = NOTHING, local.nodeid if local is not None else 0
     if loaded.amf is not None:
         unlisted = None if is_listed else partial(node_named, root)
@@ -98,15 +103,15 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         amf=amf,
         derived=tuple(timing.derived.values()),
         warnings=tuple(str(problem) for problem in found if problem.warning),
+        peer_names=peer_names,
     )
     return result, found
 
 
 def _local_node(
-    root: Values, nodes: list[ResolvedNode], machine: Machine, problems: Problems
+    root: Values, nodes: list[ResolvedNode], position: int | None, machine: Machine, problems: Problems
 ) -> ResolvedNode | None:
     listed = root.one("nodelist").all("node")
-    position = find_local(listed, machine)
     if position is None and len(nodes) < len(listed):
         return None  # the local node may be one whose address was rejected
     if position is None:

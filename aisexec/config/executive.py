@@ -58,5 +58,6 @@ def link_addresses(knet: KnetSettings | None) -> dict[int, dict[int, str]]:
     found: dict[int, dict[int, str]] = {}
     for link in knet.links if knet is not None else ():
         for nodeid, address in link.addresses.items():
-            found.setdefault(nodeid, {})[link.number] = address
+            if address:
+                found.setdefault(nodeid, {})[link.number] = address
     return found

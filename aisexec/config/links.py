@@ -106,7 +106,7 @@ def _link(root: Values, number: int, nodes: list[ResolvedNode], token: int) -> L
     pongs = written("knet_pong_count") or PONG_COUNT
     return LinkSettings(
         number=number,
-        addresses={node.nodeid: str(node.addresses[number]) for node in nodes if number in node.addresses},
+        addresses={node.nodeid: node.texts[number] for node in nodes if number in node.texts},
         port=written("mcastport") or DEFAULT_PORT + number,
         priority=written("knet_link_priority") or 1,
         ping_interval=(written("knet_ping_interval") or token // (2 * pongs)) / 1000,

@@ -84,7 +84,7 @@ def _check_logfile(section: Values, logfile: str, machine: Machine, problems: Pr
     directory = os.path.dirname(logfile)
     reason = machine.directory_problem(directory)
     if reason:
-        problems.error(
+        problems.survivable(
             where,
             f"can't open logfile {logfile!r}: {directory}: {reason}",
             f"create the directory (mkdir -p {directory}) or write another path",

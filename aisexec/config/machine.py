@@ -162,6 +162,8 @@ class Machine:
     """Returns True if a network device is in the subnet of ADDRESS/PREFIX, or if that is unknown."""
     has_network_device: Callable[[str], bool] = lambda name: True
     """Returns True if the network device exists, or if that is unknown."""
+    resolve_peer: Callable[[str], list[IPAddress]] | None = None
+    """Replaces `resolve` for the names of other nodes, for which the daemon waits only briefly."""
 
 
 def is_public(path: str) -> bool:
@@ -203,6 +205,7 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         environ.get("STATE_DIRECTORY", "").partition(":")[0] or None,
         resolver.ahead,
         is_public=is_public,
+        resolve_peer=resolver.briefly,
         require_rdma_device=_require_rdma_device,
         rdma_port=_rdma_port,
         has_subnet=has_subnet,

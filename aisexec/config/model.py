@@ -25,12 +25,22 @@ class Derived(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node of the nodelist. `address` is a numeric IP address."""
+    """A node of the nodelist. `address` is numeric, or the name as written if that did not resolve."""
 
     nodeid: int
     address: str
     name: str
     votes: int = 1
+
+
+class PeerName(NamedTuple):
+    """A host name that stands for another node's address on a link. A member section has `nodeid` 0."""
+
+    nodeid: int
+    link: int
+    name: str
+    address: str
+    """The numeric address, or "" while the name does not resolve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,3 +127,4 @@ class Effective:
     derived: tuple[Derived, ...] = ()
     """Every Totem timeout and constant, with its source."""
     warnings: tuple[str, ...] = ()
+    peer_names: tuple[PeerName, ...] = ()

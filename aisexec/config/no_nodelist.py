@@ -6,9 +6,15 @@ from typing import cast
 
 from aisexec.config.limits import NODES_MAX
 from aisexec.config.machine import Machine
-from aisexec.config.model import Node
+from aisexec.config.model import Node, PeerName
 from aisexec.config.network import Interface, match_interface
-from aisexec.config.nodes import ResolvedNode, choose, generate_nodeid, ip_version
+from aisexec.config.nodes import (
+    ResolvedNode,
+    choose,
+    generate_nodeid,
+    ip_version,
+    is_host_name,
+)
 from aisexec.config.problems import Problems, Where
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values
@@ -80,19 +86,30 @@ def local_node(root: Values, machine: Machine, problems: Problems) -> ResolvedNo
     return ResolvedNode(0, nodeid, not totem.value("nodeid"), {0: address}, "", 1, where)
 
 
-def member_addresses(
+def resolve_members(
     root: Values, local: ResolvedNode, machine: Machine, problems: Problems
-) -> tuple[str, ...]:
-    """Return the other nodes' addresses in the member sections, to which udpu sends."""
+) -> tuple[tuple[str, ...], tuple[PeerName, ...]]:
+    """Return the other nodes' addresses in the member sections, to which udpu sends, and their host names."""
     if root.one("totem").value("transport") != "udpu":
-        return ()
+        return (), ()
     members, version = _members(Interface(root))[:NODES_MAX], f"ipv{local.address.version}"
     machine.resolve_soon([text for text, _ in members])
-    found = [_resolve("memberaddr", text, where, version, machine, problems) for text, where in members]
+    found: list[IPAddress | None] = []
+    names: list[PeerName] = []
+    for text, where in members:
+        if not is_host_name(text):
+            found.append(_resolve("memberaddr", text, where, version, machine, problems))
+            continue
+        found.append(address := choose((machine.resolve_peer or machine.resolve)(text), version))
+        names.append(PeerName(0, 0, text, str(address or "")))
+        if address is None:
+            what = f"failed to parse memberaddr {text!r}: it has no address of ip_version {version}"
+            problems.survivable(where, what, "write a numeric address")
     if members and all(found) and local.address not in found:
         what = f"the address of this node, {local.address}, is in no member section"
         problems.warning(members[0][1], what, "list it on all nodes, or they reject its frames")
-    return tuple(dict.fromkeys(str(one) for one in found if one is not None and one != local.address))
+    others = dict.fromkeys(str(one) for one in found if one is not None and one != local.address)
+    return tuple(others), tuple(names)
 
 
 def node_named(root: Values, name: str) -> Node | None:

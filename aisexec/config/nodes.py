@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from aisexec.config.limits import KNET_NODEID_MAX, LINKS_MAX, NODES_MAX
 from aisexec.config.machine import Machine
+from aisexec.config.model import PeerName
 from aisexec.config.problems import Problems, Where
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values, transport_named
@@ -31,16 +32,29 @@ class ResolvedNode(NamedTuple):
     nodeid: int
     generated: bool
     addresses: Mapping[int, IPAddress]
-    """The node's addresses by link number. Only knet has other links than 0."""
+    """The node's addresses by link number, except unresolved ones. Only knet has other links than 0."""
     name: str
     votes: int
     where: Where
     """The position of the node's first address in the file."""
+    names: tuple[PeerName, ...] = ()
+    """The addresses that are written as host names, unless this is the local node."""
 
     @property
     def address(self) -> IPAddress:
-        """The node's address on its lowest-numbered link."""
+        """The address on the lowest-numbered link. Only the local node is sure to have one."""
         return self.addresses[min(self.addresses)]
+
+    @property
+    def texts(self) -> dict[int, str]:
+        """The address on each link in ascending order, or "" if its name does not resolve."""
+        found = {one.link: "" for one in self.names} | {n: str(one) for n, one in self.addresses.items()}
+        return dict(sorted(found.items()))
+
+    @property
+    def first_text(self) -> str:
+        """The first of `texts`."""
+        return next(iter(self.texts.values()))
 
 
 def ip_version(totem: Values) -> str:
@@ -130,8 +144,13 @@ def _by_reverse(names: list[list[str]], machine: Machine) -> int | None:
     return None
 
 
-def resolve_nodes(root: Values, machine: Machine, problems: Problems) -> list[ResolvedNode]:
-    """Return every node with valid addresses and a valid node id, and report the others."""
+def resolve_nodes(
+    root: Values, machine: Machine, problems: Problems
+) -> tuple[list[ResolvedNode], int | None]:
+    """Return every valid node and the local node's position as in `find_local`. Report the other nodes.
+
+    The name of another node need not resolve, because the daemon can run without that node.
+    """
     totem = root.one("totem")
     version = ip_version(totem)
     listed = root.one("nodelist").all("node")
@@ -140,19 +159,28 @@ def resolve_nodes(root: Values, machine: Machine, problems: Problems) -> list[Re
             listed[NODES_MAX].where, f"{len(listed)} nodes", f"a ring has at most {NODES_MAX} members"
         )
     machine.resolve_soon([node.value(key) for node in listed for key in ADDRESS_KEYS if node.value(key)])
+    here = find_local(listed, machine) if listed else None
     nodes: list[ResolvedNode] = []
     for position, node in enumerate(listed[:NODES_MAX]):
-        resolved = _resolve_node(position, node, version, totem, machine, problems)
+        is_peer = here not in (None, position)
+        resolved = _resolve_node(position, node, version, totem, machine, problems, is_peer=is_peer)
         if resolved is not None:
             nodes.append(resolved)
     _check_unique(nodes, problems)
     _check_families(nodes, problems)
     _check_loopback(nodes, problems)
-    return nodes
+    return nodes, here
 
 
 def _resolve_node(
-    position: int, node: Values, version: str, totem: Values, machine: Machine, problems: Problems
+    position: int,
+    node: Values,
+    version: str,
+    totem: Values,
+    machine: Machine,
+    problems: Problems,
+    *,
+    is_peer: bool,
 ) -> ResolvedNode | None:
     links = [link for link, key in enumerate(ADDRESS_KEYS) if node.value(key)]
     if totem.value("transport") != "knet":
@@ -168,25 +196,49 @@ def _resolve_node(
             node.where, "a node without ring0_addr cannot be reached", "write 'ring0_addr: ADDRESS'"
         )
         return None
-    resolved = {link: _resolve(node, ADDRESS_KEYS[link], version, machine, problems) for link in links}
-    addresses = {link: address for link, address in resolved.items() if address is not None}
-    if len(addresses) < len(links):
+    addresses: dict[int, IPAddress] = {}
+    names: list[PeerName] = []
+    is_valid = True
+    for link in links:
+        key = ADDRESS_KEYS[link]
+        written = node.value(key)
+        # Without a nodeid, the id is derived from the address, and votes cannot be counted without it.
+        may_wait = is_peer and bool(node.value("nodeid")) and is_host_name(written)
+        found = ((may_wait and machine.resolve_peer) or machine.resolve)(written)
+        if may_wait and not found:
+            _report_unresolved(written, node.where_of(key), problems)
+        elif (address := _choose_valid(node, key, found, version, problems)) is not None:
+            addresses[link] = address
+        else:
+            is_valid = False
+        if may_wait:
+            names.append(PeerName(node.value("nodeid"), link, written, str(addresses.get(link, ""))))
+    if not is_valid:
         return None
     identified = _identify(node, ADDRESS_KEYS[links[0]], totem, machine, problems)
     if identified is None:
         return None
     nodeid, generated = identified
     where = node.where_of(ADDRESS_KEYS[links[0]])
-    return ResolvedNode(
-        position, nodeid, generated, addresses, node.value("name") or "", node.value("quorum_votes"), where
-    )
+    name, votes = node.value("name") or "", node.value("quorum_votes")
+    return ResolvedNode(position, nodeid, generated, addresses, name, votes, where, tuple(names))
 
 
-def _resolve(
-    node: Values, key: str, version: str, machine: Machine, problems: Problems
+def is_host_name(text: str) -> bool:
+    """Return True for a text that may resolve later, unlike a numeric address or a mistyped one."""
+    return _HOST_NAME.fullmatch(text) is not None and not text.rpartition(".")[2].isdigit()
+
+
+def _report_unresolved(name: str, where: Where, problems: Problems) -> None:
+    """Report another node's name that the daemon has to look up again later."""
+    what = f"failed to parse node address {name!r}: it cannot be resolved"
+    problems.survivable(where, what, "write a numeric address, or enter the name in /etc/hosts on every node")
+
+
+def _choose_valid(
+    node: Values, key: str, addresses: list[IPAddress], version: str, problems: Problems
 ) -> IPAddress | None:
     written, where = node.value(key), node.where_of(key)
-    addresses = machine.resolve(written)
     address = choose(addresses, version)
     if address is None:
         unknown_name = not addresses and _HOST_NAME.fullmatch(written) is not None

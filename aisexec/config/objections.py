@@ -18,17 +18,25 @@ from aisexec.config.unit_files import ordered_after_daemon, own_unit
 
 
 def searching_files(machine: Machine) -> Machine:
-    """Add the checks that search the files of systemd and DRBD. A start and a reload leave them out."""
+    """Add the slow checks, such as in the files of systemd and DRBD. A start and a reload leave them out."""
+    machine = replace(machine, resolve_peer=None)
     return replace(
         machine, drbd_handler=pacemaker_handler, ordered_after_daemon=ordered_after_daemon, own_unit=own_unit
     )
 
 
-def strictly_effective(loaded: Loaded, machine: Machine, files: Container[str]) -> Effective | None:
-    """Like `effective`, but an objection to one of the files with these paths is an error."""
+def strictly_effective(
+    loaded: Loaded, machine: Machine, files: Container[str], *, like_corosync: bool = False
+) -> Effective | None:
+    """Like `effective`, but an objection to one of the files with these paths is an error.
+
+    With `like_corosync`, so is every objection for which corosync refuses to start.
+    """
     config = effective(loaded, machine)
     loaded.problems.found = [
-        replace(one, warning=False) if one.is_objection and one.where.file in files else one
+        replace(one, warning=False)
+        if (one.is_objection and one.where.file in files) or (like_corosync and one.stops_corosync)
+        else one
         for one in loaded.problems.found
     ]
     return None if loaded.errors else config

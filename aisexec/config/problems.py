@@ -34,6 +34,8 @@ class Problem:
     """True if the error may disappear once the network is up, which can be late during boot."""
     is_objection: bool = False
     """True for a warning that becomes an error in a change that can still be refused; see objections.py."""
+    stops_corosync: bool = False
+    """True for an objection that is an error in corosync, and therefore also for `aisexec -t`."""
 
     def __str__(self) -> str:
         text = f"{self.where}: {'warning: ' if self.warning else ''}{self.what}"
@@ -63,6 +65,13 @@ class Problems:
     def objection(self, where: Where, what: str, write: str) -> None:
         """Report a fact about this machine that keeps a service from working, but not the daemon."""
         self.found.append(Problem(where, what, write, warning=True, is_objection=True))
+
+    def survivable(
+        self, where: Where, what: str, write: str, exit_code: ExitCode = ExitCode.MAIN_CONFIG_READ
+    ) -> None:
+        """Report a fact about this machine for which corosync refuses to start, but this daemon need not."""
+        problem = Problem(where, what, write, True, False, exit_code, is_objection=True, stops_corosync=True)
+        self.found.append(problem)
 
     @property
     def errors(self) -> list[Problem]:

@@ -205,7 +205,7 @@ def _report_missing_model(totem: Values, model: str, problems: Problems) -> None
 
 def _warn_unencrypted(root: Values, nodes: list[ResolvedNode], problems: Problems) -> None:
     totem = root.one("totem")
-    if all(node.address.is_loopback for node in nodes):
+    if all(node.first_text and node.address.is_loopback for node in nodes):
         return  # a loopback-only cluster is unreachable from other machines
     what = (
         "frames are neither encrypted nor authenticated: anyone on the network can read messages and"

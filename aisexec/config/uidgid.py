@@ -112,7 +112,9 @@ def _add(
     try:
         ids.add(look_up(text))
     except (KeyError, ValueError, OSError):
-        problems.error(where, f"the {what} {text!r} is not known", f"create it or write an existing {what}")
+        # The name may come from a directory server that is down. Admitting nobody in its place is safe.
+        write = f"create it or write an existing {what}"
+        problems.survivable(where, f"the {what} {text!r} is not known", write)
 
 
 def _user_id(name: str) -> int:

@@ -13,6 +13,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
 from aisexec.config.model import Destinations, Logging
@@ -25,7 +26,6 @@ from aisexec.diagnostics.log_outputs import (
     SyslogOutput,
     is_journal,
 )
-from aisexec.exit_codes import ExitCode
 
 EMERG, ALERT, CRIT, ERROR, WARNING, NOTICE, INFO, DEBUG, TRACE = range(9)
 
@@ -51,8 +51,6 @@ class Recorder(Protocol):
 
 class LogError(Exception):
     """A log file cannot be opened; `text` says which and why."""
-
-    exit_code = ExitCode.LOG_CONFIG_READ
 
     def __init__(self, path: str, error: OSError) -> None:
         self.text = f"Can't open logfile '{path}' for reason: {error.strerror} ({error.errno})."
@@ -92,7 +90,7 @@ class Logger:
         syslog_path: str = "/dev/log",
         hostname: str | None = None,
     ) -> None:
-        """Open the log files, or raise LogError.
+        """Open the log files. The lines for a file that cannot be opened go to syslog, after a warning.
 
         `ident` is the program's name in the lines, and `clock` returns seconds since the epoch.
         """
@@ -111,11 +109,12 @@ class Logger:
         self._second_text = ""
         self._recorder: Recorder | None = None
         self._early: deque[tuple[str, int, str, int]] | None = deque(maxlen=EARLY_RECORDS_MAX)
+        self._config = config
         self.reconfigure(config)
 
     def reconfigure(self, config: Logging) -> None:
-        """Apply a new logging section. Raise LogError and keep the old one if a file cannot be opened."""
-        files = self._open_files(config)
+        """Apply a new logging section. Raise LogError and keep the old one if a new file cannot be opened."""
+        files, failures = self._open_files(config)
         self._retiring = [file for file in self._retiring if file.is_retiring]
         for path, file in self._files.items():
             if path not in files:
@@ -129,6 +128,8 @@ class Logger:
         self._config = config
         self._files = files
         self._routes: dict[str, _Route] = {}
+        for failure in failures:
+            self.log("MAIN", WARNING, f"{failure.text} Its lines go to syslog until a reload can open it.")
 
     def log(self, subsystem: str, priority: int, text: str, site: CallSite | None = None) -> None:
         """Log a line for a subsystem, such as CPG. `priority` is 0 (emerg) to 7 (debug), or 8 (trace)."""
@@ -183,7 +184,9 @@ class Logger:
             except OSError as error:
                 opened = False
                 self.log("MAIN", WARNING, f"Unable to reopen log file {path}: {error.strerror}")
-        return opened
+        if self._files.keys() != _paths(self._config):
+            self.reconfigure(self._config)
+        return opened and self._files.keys() == _paths(self._config)
 
     @property
     def lost(self) -> Mapping[str, int]:
@@ -200,35 +203,32 @@ class Logger:
         self._files = {}
         self._retiring = []
         self._routes = {}
+        self._config = Logging(replace(self._config.default, to_logfile=False))
         if self._syslog is not None:
             self._syslog.close()
 
-    def _open_files(self, config: Logging) -> dict[str, FileOutput]:
-        wanted = {
-            part.logfile
-            for part in (config.default, *config.subsystems.values())
-            if part.to_logfile and part.logfile
-        }
+    def _open_files(self, config: Logging) -> tuple[dict[str, FileOutput], list[LogError]]:
+        """Return the open files and the errors of the others. Raise the error of a newly named file."""
         files: dict[str, FileOutput] = {}
-        opened: list[FileOutput] = []
-        try:
-            for path in sorted(wanted):
-                if path in self._files:
-                    files[path] = self._files[path]
-                    continue
-                files[path] = FileOutput(path)
-                opened.append(files[path])
-                if self._threaded:
-                    files[path].start_thread()
-        except OSError as error:
-            for file in opened:
-                file.close()
-            raise LogError(path, error) from None
-        return files
+        failures: list[LogError] = []
+        for path in sorted(_paths(config)):
+            try:
+                files[path] = self._files.get(path) or FileOutput(path)
+            except OSError as error:
+                failures.append(LogError(path, error))
+                if path not in _paths(self._config):
+                    for opened in files.keys() - self._files.keys():
+                        files[opened].close()
+                    raise failures[-1] from None
+        for file in files.values() if self._threaded else ():
+            file.start_thread()
+        return files, failures
 
     def _route(self, subsystem: str) -> _Route:
         to = self._config.subsystems.get(subsystem.strip().upper(), self._config.default)
         file = self._files.get(to.logfile) if to.to_logfile and to.logfile else None
+        if to.to_logfile and to.logfile and file is None and not to.to_syslog:
+            to = replace(to, to_syslog=True, syslog_priority=to.logfile_priority)
         # A line that also goes to syslog would appear twice in systemd's journal.
         stderr = self._stderr if to.to_stderr and not (to.to_syslog and self._stderr_in_journal) else None
         syslog = self._syslog if to.to_syslog else None
@@ -262,6 +262,11 @@ class Logger:
         if self._config.fileline:
             return f"{site.file}:{site.line} "
         return f"{site.function} " if self._config.function_name else ""
+
+
+def _paths(config: Logging) -> set[str]:
+    parts = (config.default, *config.subsystems.values())
+    return {part.logfile for part in parts if part.to_logfile and part.logfile}
 
 
 def caller(depth: int = 1) -> CallSite:

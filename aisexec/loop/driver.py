@@ -142,6 +142,7 @@ class Driver:
             self._transport.close()
             raise
         self._watch_loop()
+        self._reconfiguring.start()
         self.runner.start()
 
     def _watch_loop(self) -> None:
@@ -175,6 +176,7 @@ class Driver:
 
     def _end(self) -> None:
         self._stopping = self.runner.stopped = True
+        self._reconfiguring.stop_lookups()
         self._transport.close()
         self._give_clients_time(self.clock() + DRAIN_TIME)
 

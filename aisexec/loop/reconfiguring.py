@@ -13,7 +13,7 @@ from typing import Any, Protocol
 import gevent
 from gevent.event import AsyncResult
 
-from aisexec.config.types.options import ConfigResult, FileTask
+from aisexec.config.types.options import ConfigResult, ExecutiveOptions, FileTask
 from aisexec.icmap import Icmap
 from aisexec.node.effects import LoggingKeysChanged, ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
@@ -38,6 +38,12 @@ ConfigurationEffect = ReadConfiguration | Reconfigured | TotemKeysChanged | Logg
 class Configuration(Protocol):
     """Reads the configuration files, and applies them to everything outside the executive."""
 
+    def start(self, on_addresses: Callable[[ExecutiveOptions], None]) -> None:
+        """Keep looking up the names that do not resolve. `on_addresses` gets the completed options."""
+
+    def stop(self) -> None:
+        """End the lookups."""
+
     def read(self) -> ConfigResult:
         """Read and check the configuration files. This runs in a separate thread."""
 
@@ -56,6 +62,12 @@ class Configuration(Protocol):
 
 class NoConfiguration:
     """The `Configuration` of an executive that was not started from a file."""
+
+    def start(self, on_addresses: Callable[[ExecutiveOptions], None]) -> None:
+        pass
+
+    def stop(self) -> None:
+        pass
 
     def read(self) -> ConfigResult:
         return ConfigResult(("this daemon has no configuration file",), None)
@@ -92,6 +104,14 @@ class Reconfiguring:
         self._keys_timer: Any = None
         self._logging_timer: Any = None
         self._stopped = False
+
+    def start(self) -> None:
+        """Begin the lookups of unresolved names. Call this once the transport is open."""
+        self._configuration.start(self._executive.use_addresses)
+
+    def stop_lookups(self) -> None:
+        """End those lookups, because an answer would reopen a transport that has been closed."""
+        self._configuration.stop()
 
     def carry_out(self, effect: ConfigurationEffect) -> None:
         """Carry out one configuration effect."""

@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from ipaddress import ip_address
 
 from aisexec.config.changes import Change, Effect, changes
 from aisexec.config.keys import configuration_keys
@@ -17,13 +18,17 @@ from aisexec.config.live_logging import live_logging
 from aisexec.config.live_totem import live_totem, written_keys
 from aisexec.config.load import Loaded, as_bytes, file_paths, load
 from aisexec.config.machine import this_machine
-from aisexec.config.model import Effective, Network
+from aisexec.config.model import Effective, Network, PeerName
 from aisexec.config.objections import searching_files, strictly_effective
+from aisexec.config.peer_names import known_addresses, usable_address, with_address
+from aisexec.config.resolver import IPAddress
 from aisexec.config.types.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.diagnostics.log import LogError, Logger
+from aisexec.exit_codes import ExitCode
 from aisexec.host import config_files
 from aisexec.icmap import Icmap, Value
 from aisexec.loop.compared import compared_settings
+from aisexec.loop.lookups import Lookups
 from aisexec.net._libcrypto import LibcryptoError
 from aisexec.net.base import Transport
 from aisexec.net.interfaces import interface_addresses
@@ -87,6 +92,49 @@ class Reloader:
         self._on_knet = active.config.network.knet is not None
         self._logger = logger
         self._begin_programs = begin_programs
+        self._blocks_unlisted = active.config.network.block_unlisted_ips
+        self._lookups = Lookups(lambda: {peer.name for peer in self._unresolved()}, self._resolved)
+        self._on_addresses: Callable[[ExecutiveOptions], None] = lambda options: None
+        self._unusable: dict[PeerName, str] = {}
+        """Why the last answer for an unresolved name was not used, so that each reason is logged once."""
+
+    def start(self, on_addresses: Callable[[ExecutiveOptions], None]) -> None:
+        """Keep looking up the names that do not resolve. `on_addresses` gets the completed options."""
+        self._on_addresses = on_addresses
+        self._look_up()
+
+    def stop(self) -> None:
+        """End the lookups."""
+        self._lookups.stop()
+
+    def _unresolved(self) -> list[PeerName]:
+        return [peer for peer in self._active.config.peer_names if not peer.address]
+
+    def _look_up(self) -> None:
+        self._unusable.clear()
+        for peer in self._unresolved():
+            self._log(LOG_WARNING, f"The name {peer.name} does not resolve. The daemon keeps trying it.")
+        self._lookups.start()
+
+    def _resolved(self, answers: Mapping[str, list[IPAddress]]) -> None:
+        """Give the transport and the services the addresses of names that were unresolved."""
+        config = self._active.config
+        for peer in self._unresolved():
+            if not answers.get(peer.name):
+                continue
+            try:
+                address = usable_address(config.network, peer, answers[peer.name])
+            except ValueError as error:
+                if self._unusable.get(peer) != str(error):
+                    self._unusable[peer] = str(error)
+                    self._log(LOG_WARNING, f"The name {peer.name} resolves, but {error}. Correct its entry.")
+                continue
+            config = with_address(config, peer, address)
+            self._log(LOG_NOTICE, f"The name {peer.name} now resolves to {address}.")
+        if config is not self._active.config:
+            self._active = replace(self._active, config=config)
+            self._on_addresses(self._options(config))
+            self._reconfigure_network(config.network, self._blocks_unlisted)
 
     def read(self) -> ConfigResult:
         """Read the files, and check them against this machine and the fixed settings. Never raises."""
@@ -135,6 +183,12 @@ class Reloader:
         loaded, machine = load(self._active.path, replaced=replaced), this_machine(interface_addresses())
         if file_paths(self._active.path)[AMF_CONF] in strict:
             machine = searching_files(machine)
+        resolve, known = machine.resolve_peer or machine.resolve, known_addresses(self._active.config)
+
+        def resolve_or_keep(name: str) -> list[IPAddress]:
+            return resolve(name) or ([ip_address(known[name])] if name in known else [])
+
+        machine = replace(machine, resolve_peer=resolve_or_keep)
         return loaded, strictly_effective(loaded, machine, strict)
 
     def _check(self, loaded: Loaded, config: Effective | None) -> ConfigResult:
@@ -145,7 +199,7 @@ class Reloader:
             with suppress(LibcryptoError):
                 # Load the library now, so that enabling encryption does not delay the token.
                 make_seal(config.network.knet.crypto, os.urandom)
-        wrong = _moved(before, loaded, config)
+        wrong = _moved(before, loaded, config) + _lost_log(before, loaded, config)
         if wrong:
             return ConfigResult(tuple(wrong), None)
         keys = _keys(before.keys, loaded, config)
@@ -165,8 +219,14 @@ class Reloader:
     def take_effect(self, world: object) -> list[str]:
         """Reconfigure the transport and the log, and log each change. Return the transport's failures."""
         assert isinstance(world, ActiveConfig)
-        before, self._active = self._active, world
-        network = world.config.network
+        before, config = self._active, world.config
+        known = known_addresses(before.config)
+        for peer in world.config.peer_names:
+            if not peer.address and peer.name in known:  # it was resolved after the files were read
+                config = with_address(config, peer, known[peer.name])
+        if config is not world.config:
+            self._on_addresses(self._options(config))
+        self._active, network = replace(world, config=config), config.network
         failures = self._reconfigure_network(network, network.block_unlisted_ips)
         for line in failures:
             self._log(LOG_ERR, line)
@@ -178,10 +238,12 @@ class Reloader:
             self._begin_programs()
         for priority, what in report(world.loaded, self._changes(before.loaded, world.loaded)):
             self._log(priority, what)
+        self._look_up()
         return failures
 
     def _reconfigure_network(self, network: Network, block_unlisted_ips: bool) -> list[str]:
         """Reconfigure the transport and return its failures. A change of transport needs a restart."""
+        self._blocks_unlisted = block_unlisted_ips
         settings = network.knet if self._on_knet else network
         if settings is None:
             return []
@@ -259,6 +321,14 @@ def _keys(old: Mapping[str, Value], loaded: Loaded, config: Effective) -> dict[s
     return keys
 
 
+def _lost_log(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]:
+    """Return an error for a log file without a directory if the logging section has changed."""
+    if config.logging == before.config.logging:
+        return []
+    lost = (one for one in loaded.warnings if one.exit_code is ExitCode.LOG_CONFIG_READ)
+    return [str(replace(one, warning=False)) for one in lost]
+
+
 def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]:
     """Return an error for each remaining node whose address has changed, and for a change of this nodeid."""
     old, new = before.config.network, config.network
@@ -277,7 +347,7 @@ def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]
     sections = {node.value("nodeid"): node for node in loaded.values.one("nodelist").all("node")}
     for nodeid, address in new.members.items():
         known = old.members.get(nodeid)
-        if known is not None and known != address:
+        if known and address and known != address:
             node = sections.get(nodeid)
             line = where if node is None else node.where_of("ring0_addr")
             wrong.append(
@@ -296,7 +366,7 @@ def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[s
     for link in new.links:
         for nodeid, address in link.addresses.items():
             before = known.get((link.number, nodeid), address)
-            if before != address:
+            if before and address and before != address:
                 line = sections[nodeid].where_of(f"ring{link.number}_addr")
                 wrong.append(
                     f"{line}: new config has different address for link {link.number} (addr changed from"

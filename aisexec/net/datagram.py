@@ -131,7 +131,7 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
         self._peers = {
             nodeid: self._peer_at(f"node {nodeid}" if nodeid > 0 else "a member", address)
             for nodeid, address in (*known.items(), *zip(itertools.count(-1, -1), unknown))
-            if nodeid != s.nodeid
+            if nodeid != s.nodeid and address
         }
         self.addresses = {nodeid: peer.raw for nodeid, peer in self._peers.items()}
         self.orders.clear()
@@ -212,12 +212,25 @@ class DatagramTransport(Datagrams, SingleLinkTransport):
         if size > RECEIVE_SIZE_MAX:
             self._oversized(sender[0])
             return None
-        if accepts is not None and not accepts(sender):
+        if self._may_be_unresolved(sender[0]) or (accepts is not None and not accepts(sender)):
             return None
         if len(names) >= SENDERS_KNOWN_MAX:
             names.clear()
         names[packed] = sender[0]
         return sender[0]
+
+    def _may_be_unresolved(self, sender: str) -> bool:
+        """Reject unknown senders while a node has no address: a ring with it could not pass the token."""
+        addresses = self.settings.members.values()
+        if all(addresses) or sender in (canonical(one) for one in addresses if one):
+            return False
+        self.stats.rejected_unlisted += 1
+        text = (
+            f"Packet rejected from {sender}: it may be from a node whose name does not resolve on this node."
+            " Check DNS or /etc/hosts."
+        )
+        self._reports.report("unlisted", sender, LOG_WARNING, text)
+        return True
 
     def _oversized(self, sender: str) -> None:
         self.stats.rejected_oversized += 1

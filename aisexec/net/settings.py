@@ -39,7 +39,7 @@ class NetworkSettings:
     """Whether to send to 255.255.255.255 instead of a multicast group (udp over IPv4 only)."""
     members: dict[int, str] = field(default_factory=dict)
     """The address of every node, this one included, by nodeid and in nodelist order. Empty without a
-    nodelist: `Transport.learn` then gives the addresses.
+    nodelist: `Transport.learn` then gives the addresses. Another node has "" while its name does not resolve.
     """
     member_addresses: tuple[str, ...] = ()
     """The other nodes' addresses for udpu without a nodelist. Their node ids are learned."""

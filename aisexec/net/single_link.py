@@ -29,6 +29,10 @@ READABLE: Final = 1  # libev's EV_READ
 _Result = TypeVar("_Result")
 
 
+def _node_at(nodeid: int, address: str) -> str:
+    return f"Node {nodeid} at {address}" if address else f"Node {nodeid}"
+
+
 class NotYetError(NetError):
     """The transport cannot be started now, but a retry may succeed."""
 
@@ -60,7 +64,7 @@ class SingleLinkTransport(Transport):
     def _only_family(self) -> socket.AddressFamily:
         try:
             family = family_of(self.settings.local_address)
-            families = {family_of(address) for address in self.settings.members.values()}
+            families = {family_of(address) for address in self.settings.members.values() if address}
         except ValueError as error:
             raise NetError(f"{error}; the address must be numeric.", ExitCode.FATAL_ERROR) from None
         if families - {family}:
@@ -108,9 +112,9 @@ class SingleLinkTransport(Transport):
             self._security.reconfigure(self.settings)
         self._on_nodelist_changed()
         for nodeid in sorted(set(members) - set(before)):
-            self._log(LOG_NOTICE, f"Node {nodeid} at {members[nodeid]} has been added to the nodelist.")
+            self._log(LOG_NOTICE, f"{_node_at(nodeid, members[nodeid])} has been added to the nodelist.")
         for nodeid in sorted(set(before) - set(members)):
-            self._log(LOG_NOTICE, f"Node {nodeid} at {before[nodeid]} has been removed from the nodelist.")
+            self._log(LOG_NOTICE, f"{_node_at(nodeid, before[nodeid])} has been removed from the nodelist.")
         return []
 
     def close(self) -> None:
@@ -148,7 +152,9 @@ class SingleLinkTransport(Transport):
 
     def _unknown_node(self, nodeid: int, count: int) -> None:
         self.stats.unknown_nodes += count
-        if self.settings.members:
+        if self.settings.members.get(nodeid) == "":
+            text = f"Cannot send to node {nodeid}: its name does not resolve. Check DNS or /etc/hosts."
+        elif self.settings.members:
             text = (
                 f"Cannot send the token to node {nodeid}: it is in the ring but not in the nodelist of this"
                 " node. Give all nodes the same nodelist."

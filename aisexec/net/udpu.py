@@ -64,4 +64,4 @@ class UdpuTransport(DatagramTransport):
 
 
 def _addresses(settings: NetworkSettings) -> list[str]:
-    return [*settings.members.values(), *settings.member_addresses]
+    return [*filter(None, settings.members.values()), *settings.member_addresses]

@@ -404,6 +404,10 @@ class Executive(NodeState):
                 self.map.set("config.reload_in_progress", u8(0))
         self.emit(Reconfigured(new.world))
 
+    def use_addresses(self, options: ExecutiveOptions) -> None:
+        """Take over the addresses in `options`, after the name of another node has been resolved."""
+        self.options = replace(self.options, addresses=options.addresses, links=options.links)
+
     def use_definitions(self, cluster: Cluster) -> None:
         """Implements `Context.use_definitions`."""
         self.options = replace(self.options, amf=cluster)

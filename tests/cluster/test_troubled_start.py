@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.exit_codes import ExitCode
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.node import TIMEOUT
+from tests.harness.node import START_TIMEOUT, TIMEOUT
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
@@ -55,3 +56,21 @@ def test_sigterm_during_the_start_ends_the_daemon_cleanly(new_cluster: NewCluste
         assert node.stop() == 0
         assert "Traceback" not in node.output() + node.log.text(0)
     assert "exiting normally" in node.log.text(0)
+
+
+def test_daemon_starts_and_reloads_without_its_log_directory(new_cluster: NewCluster, tmp_path: Path) -> None:
+    node, started, log = new_cluster("a")[1], tmp_path / "started", tmp_path / "missing" / "log"
+    text = node.configuration.read_text().replace(f"logfile: {node.log.path}", f"logfile: {log}")
+    node.configuration.write_text(text.replace("to_stderr: no", "to_stderr: yes"))
+    service = f'service web {{\n run = /bin/sh -c "touch {started}; exec sleep 1000"\n}}\n'
+    (node.directory / "amf.conf").write_text(service)
+    check = subprocess.run([*node.command(), "-t"], capture_output=True, check=False)
+    assert check.returncode == ExitCode.LOG_CONFIG_READ
+    node.launch()
+    wait_until(started.exists, START_TIMEOUT, node.output)
+    assert f"Can't open logfile '{log}'" in (node.directory / "output").read_text()
+    node.run(["corosync-cfgtool", "-R"])
+    log.parent.mkdir()
+    node.run(["corosync-cfgtool", "-R"])
+    assert node.stop() == 0
+    assert "exiting normally" in log.read_text()

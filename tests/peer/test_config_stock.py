@@ -17,6 +17,7 @@ from aisexec.config.effective import effective
 from aisexec.config.explain import check_report
 from aisexec.config.load import load
 from aisexec.config.machine import this_machine
+from aisexec.config.objections import strictly_effective
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 
@@ -256,7 +257,7 @@ def test_file_is_accepted_or_rejected_as_by_corosync(case: Case, tmp_path: Path)
     if case.aborts:
         assert stock.returncode == -signal.SIGABRT
     loaded = load(str(path), {})
-    ours = effective(loaded, this_machine(interface_addresses()))
+    ours = strictly_effective(loaded, this_machine(interface_addresses()), (), like_corosync=True)
     report = check_report(loaded)
     assert (stock.returncode == 0) == case.accepted, stock.stderr
     assert (ours is not None) == (bool(case.only_ours) or (case.accepted and not case.only_stock)), report

@@ -74,10 +74,6 @@ def no_file(node: Node) -> None:
     node.configuration.unlink()
 
 
-def log_in_no_directory(node: Node) -> None:
-    replace(node, r" logfile: .*", " logfile: /nowhere/at/all")
-
-
 def cipher_without_hash(node: Node) -> None:
     replace(node, r"version: 2", "version: 2\n    crypto_cipher: aes256")
 
@@ -122,7 +118,6 @@ CASES = [
     Case(broken_section, r"corosync\.conf:\d+: extra characters after opening bracket"),
     Case(wrong_value, r"corosync\.conf:\d+: totem\.token: 'soon'"),
     Case(no_file, r"corosync\.conf: can't read file"),
-    Case(log_in_no_directory, r"corosync\.conf:\d+: can't open logfile '/nowhere/at/all'"),
     Case(cipher_without_hash, r"corosync\.conf:\d+: crypto_cipher requires crypto_hash"),
     Case(no_key, r"corosync\.conf:\d+: could not open key file /nowhere/authkey.*corosync-keygen"),
     Case(short_key, r"corosync\.conf:\d+: could only read 1016 bits of minimum 1024 bits from .*/authkey"),

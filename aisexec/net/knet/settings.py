@@ -26,7 +26,10 @@ class LinkSettings:
 
     number: int
     addresses: Mapping[int, str]
-    """The address of each node on this network, this node included. All are IPv4 or all are IPv6."""
+    """The address of each node on this network, this node included. All are IPv4 or all are IPv6.
+
+    Another node has "" while its name does not resolve.
+    """
     port: int
     """The UDP port of this link on all nodes."""
     priority: int = 1

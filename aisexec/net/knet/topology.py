@@ -51,8 +51,8 @@ class Topology:
         wanted = {
             (nodeid, link.number): link
             for link in settings.links
-            for nodeid in link.addresses
-            if nodeid != settings.nodeid
+            for nodeid, address in link.addresses.items()
+            if nodeid != settings.nodeid and address  # there is none while the node's name does not resolve
         }
         for link in list(self.links):
             new = wanted.get((link.nodeid, link.number))

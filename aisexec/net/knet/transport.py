@@ -382,7 +382,7 @@ class KnetTransport(Transport):
         """Probe the path MTU if `knet_mtu` is set. Otherwise path MTU discovery runs all the time."""
         for link in self.settings.links if self.settings.mtu else ():
             opened, address = self._sockets.by_link.get(link.number), link.addresses.get(nodeid)
-            if opened is not None and address is not None:
+            if opened is not None and address:
                 local = sockaddr(link.addresses[self.settings.nodeid], 0, opened.interface)
                 remote = sockaddr(address, 0, opened.interface)
                 self._path_probes.probe(

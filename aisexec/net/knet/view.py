@@ -46,10 +46,12 @@ class KnetLinks:
         host = core.topology.hosts.get(nodeid)
         links = () if host is None else host.links.values()
         mtu = core.topology.payload_of
-        return [
+        found = [
             LinkView(link.number, link.heartbeat.up, mtu(link), own[link.number], link.address)
             for link in links
         ]
+        unresolved = (link.number for link in core.settings.links if link.addresses.get(nodeid) == "")
+        return sorted([*found, *(LinkView(number, False, 0, own[number], "") for number in unresolved)])
 
     def local_addresses(self) -> Sequence[tuple[int, str]]:
         settings = self._core().settings

@@ -84,7 +84,7 @@ class Peers:
         wanted = {
             nodeid: sockaddr(address, settings.port, self._interface_index)
             for nodeid, address in settings.members.items()
-            if nodeid != settings.nodeid
+            if nodeid != settings.nodeid and address
         }
         for peer in list(self._by_nodeid.values()):
             if wanted.get(peer.nodeid) != peer.address:

@@ -233,7 +233,7 @@ class RdmaTransport(SingleLinkTransport):
             self._send(nodeid, [datagram])
 
     def _is_peer(self, nodeid: int) -> bool:
-        return nodeid != self.settings.nodeid and nodeid in self.settings.members
+        return nodeid != self.settings.nodeid and bool(self.settings.members.get(nodeid))
 
     def _seal(self, frames: list[bytes], target: int) -> list[bytes]:
         return frames if self._security is None else self._security.batches.seal(frames, target)

@@ -196,7 +196,7 @@ def test_slow_reverse_lookups_are_not_made_when_addresses_are_numeric(tmp_path: 
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:2001:db8::2 nodeid:2"],
          "11: nodes for link 0 have different IP families (compared 2001:db8::2 with 192.0.2.1)"),
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:nowhere nodeid:2"],
-         "11: failed to parse node address 'nowhere': it cannot be resolved"),
+         "11: warning: failed to parse node address 'nowhere': it cannot be resolved"),
         (["ring0_addr:2001:db8::1"], "6: an IPV6 network requires that a node ID be specified"),
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:looped nodeid:2"],
          "11: the node's address is the loopback address 127.0.1.1"),
@@ -372,7 +372,7 @@ def test_subsystems_inherit_and_override_log_settings(tmp_path: Path) -> None:
     assert (logging.timestamp, logging.fileline, logging.syslog_facility) == ("on", True, "local3")
 
 
-def test_missing_log_directory_is_an_error(tmp_path: Path) -> None:
+def test_missing_log_directory_is_a_warning(tmp_path: Path) -> None:
     rest = addresses_list(2) + "logging {\nto_logfile: yes\nlogfile: /nowhere/a\n}\n"
     base = machine()
     on = type(base)(
@@ -380,8 +380,8 @@ def test_missing_log_directory_is_an_error(tmp_path: Path) -> None:
         directory_problem=lambda path: "No such file or directory" if path == "/nowhere" else "",
     )  # fmt: skip
     loaded = configure(tmp_path, rest=rest)
-    assert messages(loaded, on)[0].startswith("17: can't open logfile '/nowhere/a': /nowhere: No such file")
-    assert loaded.exit_code == ExitCode.LOG_CONFIG_READ
+    assert messages(loaded, on)[0].startswith("17: warning: can't open logfile '/nowhere/a': /nowhere: No")
+    assert not loaded.errors
 
 
 def test_state_directory_missing(tmp_path: Path) -> None:
@@ -496,7 +496,7 @@ def test_all_errors_are_reported_in_line_order(tmp_path: Path) -> None:
     assert set(lines) >= {4, 5, 8, 12, 13, 17}
     report = check_report(loaded)
     assert report.count("\n") == len(found) + 1
-    assert report.splitlines()[-1] == f"{loaded.path}: {len(loaded.errors)} errors, 1 warning"
+    assert report.splitlines()[-1] == f"{loaded.path}: {len(loaded.errors)} errors, 2 warnings"
     assert loaded.exit_code == ExitCode.MAIN_CONFIG_READ
 
 
@@ -568,7 +568,8 @@ def test_explain_names_the_source_of_each_number(tmp_path: Path) -> None:
     ("nodes", "may_pass"),
     [
         (["ring0_addr:198.51.100.9 nodeid:1"], True),
-        (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:nowhere nodeid:2"], True),
+        (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:nowhere"], True),
+        (["ring0_addr:nowhere nodeid:1", "ring0_addr:192.0.2.2 nodeid:2"], True),
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:'nowhere' nodeid:2"], False),
         (["ring0_addr:198.51.100.9 nodeid:1", "ring0_addr:198.51.100.9 nodeid:2"], False),
         (["ring0_addr:192.0.2.1 nodeid:1"], False),

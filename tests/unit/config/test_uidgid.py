@@ -24,7 +24,7 @@ def test_names_and_numbers_from_file_and_directory(tmp_path: Path) -> None:
     assert config.gids == {group.gr_gid, 55}
 
 
-def test_unknown_names_are_errors_with_their_line(tmp_path: Path) -> None:
+def test_unknown_names_are_reported_with_their_line(tmp_path: Path) -> None:
     directory = tmp_path / "uidgid.d"
     directory.mkdir()
     (directory / "app").write_text("uidgid {\nuid: no_such_user\nname: x\n}\ngid: 5\ntotem {\n}\n")
@@ -33,9 +33,9 @@ def test_unknown_names_are_errors_with_their_line(tmp_path: Path) -> None:
     found = messages(loaded)
     app = str(directory / "app")
     assert [message.split(";")[0] for message in found] == [
-        "16: the group 'no_such_group' is not known",
-        "17: the user '4294967295' is not known",
-        f"{app}:2: the user 'no_such_user' is not known",
+        "16: warning: the group 'no_such_group' is not known",
+        "17: warning: the user '4294967295' is not known",
+        f"{app}:2: warning: the user 'no_such_user' is not known",
         f"{app}:3: unknown key 'name' in section uidgid",
         f"{app}:5: 'gid' outside of a section",
         f"{app}:6: section 'totem' in uidgid.d",

@@ -180,9 +180,20 @@ def test_priorities_and_subsystems_select_destinations(
     ]  # fmt: skip
 
 
-def test_open_error_names_log_file(tmp_path: Path) -> None:
-    with pytest.raises(LogError, match=r"Can't open logfile '.*/no/log' for reason: No such file"):
-        Logger(to_file(tmp_path / "no" / "log"))
+def test_syslog_stands_in_for_a_file_until_that_can_be_opened(tmp_path: Path) -> None:
+    path = tmp_path / "no" / "log"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as syslog:
+        syslog.bind(str(tmp_path / "s"))
+        logger = Logger(to_file(path), syslog_path=str(tmp_path / "s"))
+        assert f"Can't open logfile '{path}' for reason: No such file" in syslog.recv(4096).decode()
+        logger.log("MAIN", INFO, "one")
+        assert syslog.recv(4096).endswith(b"one")
+        assert not logger.reopen()
+        path.parent.mkdir()
+        assert logger.reopen()
+        logger.log("MAIN", INFO, "two")
+        logger.close()
+    assert [line.rpartition(" ")[2] for line in lines(path)] == ["two"]
 
 
 def test_rotation(tmp_path: Path) -> None:
