@@ -19,7 +19,7 @@ def sources() -> list[Path]:
         text=True,
         check=True,
     ).stdout.splitlines()
-    return [Path(name) for name in listed if not name.startswith(NO_SOURCES) and (ROOT / name).exists()]
+    return [Path(name) for name in listed if not name.startswith(NO_SOURCES) and (ROOT / name).is_file()]
 
 
 def copy_sources(place: Path) -> None:
