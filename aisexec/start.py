@@ -36,6 +36,7 @@ from aisexec.host.systemd import Notifier
 from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
 from aisexec.loop.reload import ActiveConfig, Reloader
+from aisexec.net.address_conflicts import AddressConflicts
 from aisexec.net.base import NetError
 from aisexec.net.transports import create_transport
 from aisexec.node.context import Buffers
@@ -218,6 +219,8 @@ def _serve(
     except OSError as error:
         raise NetError(error.strerror or str(error), ExitCode.SERVICE_ENGINE_INIT) from None
     programs.connect(gevent.get_hub().loop, driver.program_event)
+    conflicts = AddressConflicts(options.addresses_of(network.nodeid).values(), log_totem)
+    conflicts.start()
     startup.succeeded()
     notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
@@ -228,6 +231,7 @@ def _serve(
     notifier.stopping("left the ring")
     for watcher in watchers:
         watcher.stop()
+    conflicts.close()
     programs.close()
     journal.close()
     files.close()

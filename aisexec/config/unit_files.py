@@ -12,10 +12,15 @@ from aisexec.config.machine import UNIT_FILES, UNIT_KINDS, OwnUnit, started_at_b
 
 DAEMON_UNITS: Final = ("corosync.service", "aisexec.service")
 
+BOOT_TARGETS: Final = ("multi-user.target", "graphical.target", "default.target")
+"""The targets that come after the daemon once it is enabled, which is usually done after the check."""
+
 UNITS_MAX: Final = 1000
 """The most units that are searched. Any further units are left unchecked."""
 
 _AFTER: Final = re.compile(r"^\s*After\s*=(.*)", re.MULTILINE)
+_WANTS: Final = re.compile(r"^\s*(?:Wants|Requires|Requisite|BindsTo|Upholds)\s*=(.*)", re.MULTILINE)
+_NO_DEFAULTS: Final = re.compile(r"^\s*DefaultDependencies\s*=\s*(?:n|f|0|off)", re.MULTILINE | re.IGNORECASE)
 _EXEC_START: Final = re.compile(r"^\s*ExecStart\s*=\s*[-+!:]*(.*)", re.MULTILINE)
 _ONESHOT: Final = re.compile(r"^\s*Type\s*=\s*oneshot", re.MULTILINE)
 _PATH: Final = re.compile(r"(?:^|=)(/\S+)")
@@ -31,11 +36,25 @@ def ordered_after_daemon(unit: str, directories: Sequence[str] = UNIT_FILES) -> 
     for name in units:  # the list grows by the units that come earlier
         for path in _files(name, directories):
             for earlier in _after(path):
-                if earlier in DAEMON_UNITS:
+                if earlier in DAEMON_UNITS or _waits_for_daemon(earlier, directories):
                     return f"After={earlier} in {path}"
                 if earlier not in units and len(units) < UNITS_MAX:
                     units.append(earlier)
     return ""
+
+
+def _waits_for_daemon(unit: str, directories: Sequence[str]) -> bool:
+    """Return True for a target that wants the daemon, and so comes after it (systemd.target(5))."""
+    from glob import escape, glob  # imported late, because most clusters have no units
+
+    if unit in BOOT_TARGETS:
+        return True
+    if not unit.endswith(".target"):
+        return False
+    text = "\n".join(map(_text, _files(unit, directories)))
+    links = (link for place in directories for link in glob(f"{place}/{escape(unit)}.[wr]*s/*"))
+    wanted = {*" ".join(_WANTS.findall(text)).split(), *map(basename, links)}
+    return not _NO_DEFAULTS.search(text) and not wanted.isdisjoint(DAEMON_UNITS)
 
 
 def own_unit(command: Sequence[str], directories: Sequence[str] = UNIT_FILES) -> OwnUnit | None:

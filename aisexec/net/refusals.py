@@ -64,7 +64,8 @@ def refusal(
     if verdict is Verdict.OUTDATED:
         return (
             f"Received a frame from {sender} that node {head.sender} sent before its last restart: two"
-            " daemons run with the same nodeid, or frames are being replayed. Ignoring."
+            " daemons run with the same nodeid, as on a cloned machine, or frames are being replayed."
+            " Ignoring."
         )
     what = {
         Verdict.MISDIRECTED: f"a frame meant for node {head.target}",

@@ -56,7 +56,7 @@ class Control:
     def receive(self, host: Host, link: Link, kind: int, packet: bytes, now: float) -> None:
         """Handle a ping, pong, probe or probe answer. Malformed and unknown packets are ignored."""
         if kind == PacketType.PING and len(packet) == PING.size:
-            self._on_ping(host, link, PING.unpack(packet))
+            self._on_ping(host, link, PING.unpack(packet), now)
             if link.heartbeat.up and now >= link.heartbeat.early:
                 self._ping_in_time(link, now)  # only when due: pings can be forged
         elif kind == PacketType.PONG and len(packet) == PING.size:
@@ -72,9 +72,12 @@ class Control:
             self._topology.mtu_changed(link, before)
             self._plan()
 
-    def _on_ping(self, host: Host, link: Link, ping: Ping) -> None:
+    def _on_ping(self, host: Host, link: Link, ping: Ping, now: float) -> None:
         link.stats.rx_ping_packets += 1
         link.stats.rx_ping_bytes += PING.size
+        seconds, nanoseconds = _TIME.unpack(ping.time)
+        if link.ping_clock.shows_two_senders(seconds, nanoseconds, now):
+            self._topology.note_duplicate(link)
         if not ping.timed:
             host.incoming.follow(ping.seq)
         elif not ping.seq:

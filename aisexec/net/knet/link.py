@@ -7,6 +7,7 @@ from typing import Final
 from aisexec.net.knet._incoming import Incoming
 from aisexec.net.knet.heartbeat import Heartbeat
 from aisexec.net.knet.path_mtu import PathMtu
+from aisexec.net.knet.ping_clock import PingClock
 from aisexec.net.knet.settings import LinkMode, LinkSettings
 from aisexec.net.knet.statistics import LinkStats
 
@@ -14,7 +15,7 @@ from aisexec.net.knet.statistics import LinkStats
 class Link:
     """The connection to one other node over one network."""
 
-    __slots__ = ("address", "heartbeat", "ipv6", "nodeid", "number", "path", "stats")
+    __slots__ = ("address", "heartbeat", "ipv6", "nodeid", "number", "path", "ping_clock", "stats")
 
     def __init__(self, nodeid: int, settings: LinkSettings, path: PathMtu, now: float) -> None:
         self.nodeid: Final = nodeid
@@ -23,6 +24,7 @@ class Link:
         self.ipv6: Final = ":" in self.address
         self.heartbeat = Heartbeat(settings, now)
         self.path = path
+        self.ping_clock = PingClock()
         self.stats = LinkStats()
 
     @property

@@ -13,7 +13,7 @@ from aisexec.net.knet.notes import Note
 from aisexec.net.knet.path_mtu import PathMtu
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
 from aisexec.net.knet.sizes import MTU_MAX, MTU_MIN_IPV4, MTU_MIN_IPV6, ip_overhead, payload_max
-from aisexec.totem.types import LOG_INFO, LOG_WARNING
+from aisexec.totem.types import LOG_ERR, LOG_INFO, LOG_WARNING
 
 DEFAULT_MTU: Final = 1500
 
@@ -141,6 +141,15 @@ class Topology:
         self._changed(host)
         if not host.active:
             host.incoming.reset()
+
+    def note_duplicate(self, link: Link) -> None:
+        """Log that the pings on a link come from two machines."""
+        text = (
+            f"rx: Duplicate node: two machines send as node {link.nodeid} from {link.address}, because the"
+            " pings show two different clocks. One may be a clone of the other. Switch it off, or give it"
+            " another address and nodeid."
+        )
+        self._notes.append(Note(LOG_ERR, text, "duplicate", link.address))
 
     def _changed(self, host: Host) -> None:
         self._listen(host)

@@ -65,3 +65,25 @@ def test_unit_that_is_ordered_after_the_daemon_gives_a_warning(
     assert [f"After=corosync.service in {tmp_path}/{culprit}" in one for one in found] == [True] * bool(
         culprit
     )
+
+
+@pytest.mark.parametrize(
+    ("after", "files", "culprit"),
+    [
+        ("multi-user.target", {}, "After=multi-user.target in db.service"),
+        ("graphical.target", {}, "After=graphical.target in db.service"),
+        ("default.target", {}, "After=default.target in db.service"),
+        ("a.service", {"a.service": "After=multi-user.target"}, "After=multi-user.target in a.service"),
+        ("a.target", {"a.target.wants/corosync.service": ""}, "After=a.target in db.service"),
+        ("a.target", {"a.target": "Requires=corosync.service"}, "After=a.target in db.service"),
+        ("a.target", {"a.target": "DefaultDependencies=no\nWants=corosync.service"}, ""),
+        ("network.target", {"network.target.wants/a.service": ""}, ""),
+    ],
+)
+def test_target_that_waits_for_the_daemon_closes_the_cycle(
+    tmp_path: Path, after: str, files: dict[str, str], culprit: str
+) -> None:
+    for name, text in (files | {"db.service": f"[Unit]\nAfter={after}\n"}).items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert ordered_after_daemon("db", [str(tmp_path)]).replace(f"{tmp_path}/", "") == culprit
