@@ -11,6 +11,7 @@ from aisexec_guard.groups import Group
 from aisexec_guard.identity import AS_GUARD, Identity
 from aisexec_guard.loop import Loop, Timer
 from aisexec_guard.output import Output
+from aisexec_guard.secrets import secrets_in
 from aisexec_guard.system_log import SystemLog
 from aisexec_guard.trees import Tree
 
@@ -48,7 +49,7 @@ class Job(Tree):
         """Called when the main process has exited."""
         self.deadline: Timer | None = None
         """The timer that kills the job when its timeout expires."""
-        self.output = Output(loop, log)
+        self.output = Output(loop, log, secrets_in(env))
         try:
             self.pid, self._error_pipe = start_child(argv, env, group, self.output.writer, identity)
         except OSError:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from typing import Final
 
 from aisexec_guard.loop import Loop
 from aisexec_guard.protocol import OUTPUT_MAX
+from aisexec_guard.secrets import SecretFilter
 from aisexec_guard.system_log import SystemLog
 
 CHUNK: Final = 64 * 1024
@@ -16,11 +18,12 @@ THROTTLE_DELAY: Final = 0.01
 
 
 class Output:
-    """Reads a program's output pipe until EOF, and keeps the last OUTPUT_MAX bytes."""
+    """Reads a program's output pipe until EOF, and keeps the last OUTPUT_MAX bytes without the secrets."""
 
-    def __init__(self, loop: Loop, log: SystemLog | None = None) -> None:
+    def __init__(self, loop: Loop, log: SystemLog | None = None, secrets: Iterable[str] = ()) -> None:
         self._loop = loop
         self._log = log
+        self._filter = SecretFilter(secrets)
         self._fd, self.writer = os.pipe()
         os.set_blocking(self._fd, False)
         self._tail = b""
@@ -34,8 +37,9 @@ class Output:
     def text(self) -> str:
         """Read pending output and return the kept text, without a truncated first line."""
         self._read()
-        tail = self._tail
-        if self._truncated:
+        tail = self._tail + self._filter.rest()
+        if self._truncated or len(tail) > OUTPUT_MAX:
+            tail = tail[-OUTPUT_MAX:]
             tail = tail.partition(b"\n")[2] or tail
         return tail.decode("utf-8", "replace").rstrip()
 
@@ -45,6 +49,7 @@ class Output:
             os.close(self._fd)
             self._fd = -1
             if self._log is not None:
+                self._log.write(self._filter.rest())
                 self._log.close()
 
     def _read(self) -> None:
@@ -57,10 +62,11 @@ class Output:
         if not data:
             self.close()
             return
-        self._truncated = self._truncated or len(self._tail) + len(data) > OUTPUT_MAX
-        self._tail = (self._tail + data)[-OUTPUT_MAX:]
+        shown = self._filter.feed(data)
+        self._truncated = self._truncated or len(self._tail) + len(shown) > OUTPUT_MAX
+        self._tail = (self._tail + shown)[-OUTPUT_MAX:]
         if self._log is not None:
-            self._log.write(data)
+            self._log.write(shown)
         if len(data) > OUTPUT_MAX:
             self._loop.forget(self._fd)
             self._loop.call_later(THROTTLE_DELAY, self._resume)

@@ -15,6 +15,10 @@ OUTPUT_MAX: Final = 4096
 """The number of bytes kept from the end of a program's output."""
 TEXT_MAX: Final = 1024
 """The length limit of an error text, in characters."""
+NOT_SHOWN: Final = "(not shown)"
+"""Replaces a secret in a program's output."""
+SECRET_MIN: Final = 4
+"""Shorter values are not removed from a program's output, where they would match by chance."""
 UNKNOWN_STATUS: Final = 256
 """The status reported when neither an exit status nor a signal is known."""
 SOCKET_SUFFIX: Final = ".socket"
@@ -233,6 +237,9 @@ Request = (
 
 NOTIFIER: Final = "aisexec-notifier"
 """Stands for the program in notifier.py in a command. The executive replaces it before it sends Run."""
+
+RETRY_AFTER_MAX: Final = 120.0
+"""The seconds beyond its timeout that one notification may wait because its webhook asks for that."""
 
 
 class Notification(NamedTuple):

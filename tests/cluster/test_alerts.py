@@ -71,3 +71,26 @@ def test_failover_sends_one_alert_and_runs_the_hooks(tmp_path: Path) -> None:
     recipient, subject = mail.read_text().splitlines()
     assert recipient == "To: SECRET@example.com"
     assert " lab: Resource operation 'start' for 'web' on 'node2': web has moved from node1" in subject
+
+
+@pytest.mark.tier("all")
+def test_environment_of_a_failing_service_is_not_shown(tmp_path: Path) -> None:
+    need("a")
+    events = tmp_path / "events"
+    conf = f"""
+        alert = /bin/sh -c 'cat >>{events}'
+        service app {{
+            run = /bin/sh -c 'echo "cannot connect to $DSN"; exit 1'
+            environment = DSN=postgres://app:Canary@db/x
+        }}
+    """
+    with Cluster("a", tmp_path, Settings()) as cluster:
+        node = cluster[1]
+        (node.directory / "amf.conf").write_text(conf)
+        cluster.start()
+        wait_until(lambda: "Alert alert-1 sent" in node.log.text(0), 90.0, lambda: node.log.text(0))
+        aisctl = Path(sys.executable).with_name("aisctl")
+        said = [node.run(["sh", "-c", f"{aisctl} {one} || true"]) for one in ("status", "service history")]
+        for text in (*said, node.log.text(0), events.read_text()):
+            assert "cannot connect to (not shown)" in text
+            assert "Canary" not in text
