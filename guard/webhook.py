@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import encodings.idna  # noqa: F401  # the resolver would import it after the change of user
+import re
+import signal
 import ssl
 import time
 import urllib.request
 from base64 import b64encode
+from email.utils import mktime_tz, parsedate_tz
 from http import HTTPStatus
-from http.client import HTTPException
-from typing import Final
+from http.client import HTTPException, InvalidURL
+from typing import Final, NamedTuple
 from urllib.error import URLError
 from urllib.parse import unquote_to_bytes, urlsplit
 
-from aisexec_guard.protocol import Notification
+from aisexec_guard.protocol import RETRY_AFTER_MAX, Notification
 
-TRY_LATER: Final = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
-"""The statuses by which a server says that it has not processed the request."""
+TRY_LATER: Final = frozenset({408, 429, *range(500, 600)}) - {501, 505}
+"""The statuses after which the same request may succeed."""
 
 RETRY_DELAY: Final = 0.5
 """The seconds before the second attempt. The delay doubles after each one."""
@@ -24,36 +27,77 @@ RETRY_DELAY: Final = 0.5
 TIME_SHARE: Final = 0.9
 """The part of the timeout that attempts may use. The rest is for reporting why they have failed."""
 
+_TUNNEL_REFUSED: Final = re.compile(r"Tunnel connection failed: (\d{3})")
+"""http.client has a proxy's status only in the text of an OSError."""
+
+
+class _Outcome(NamedTuple):
+    problem: str
+    may_repeat: bool = False
+    retry_after: float = 0.0
+
 
 def post(notification: Notification) -> str:
     """Post the body, and return why that has failed or "".
 
-    The request is repeated only if the server cannot have processed it, so that no alert arrives twice.
+    A server that fails may have processed the request. It is repeated anyway, because a loss is worse.
     """
     deadline, delay = time.monotonic() + TIME_SHARE * notification.timeout, RETRY_DELAY
+    patience = RETRY_AFTER_MAX
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
     while True:
-        problem, may_repeat = _attempt(notification, max(0.01, deadline - time.monotonic()))
-        if not may_repeat or time.monotonic() + delay >= deadline:
+        left = max(0.01, deadline - time.monotonic())
+        # The socket's timeout limits neither the resolver nor a server that answers byte by byte.
+        signal.setitimer(signal.ITIMER_REAL, left + (1 - TIME_SHARE) * notification.timeout)
+        problem, may_repeat, retry_after = _attempt(notification, left)
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        if not may_repeat:
             return problem
-        time.sleep(delay)
+        granted, pause = min(retry_after, patience), max(retry_after, delay)
+        deadline, patience = deadline + granted, patience - granted
+        if time.monotonic() + pause >= deadline:
+            limit = f", and asks to wait longer than RETRY_AFTER_MAX ({RETRY_AFTER_MAX:.0f} s)"
+            return problem + (limit if granted < retry_after else "")
+        time.sleep(pause)
         delay *= 2
 
 
-def _attempt(notification: Notification, timeout: float) -> tuple[str, bool]:
+def _attempt(notification: Notification, timeout: float) -> _Outcome:
     # Without a redirect handler, the headers never reach another server.
     opener, library = urllib.request.OpenerDirector(), urllib.request
     for handler in (library.ProxyHandler, library.HTTPHandler, library.HTTPSHandler, library.UnknownHandler):
         opener.add_handler(handler())
     try:
         with opener.open(_request(notification), timeout=timeout) as response:
-            status = response.status
+            status, retry_after = response.status, response.headers.get("Retry-After", "")
     except URLError as error:  # the request has not been sent completely
         if isinstance(error.reason, ssl.SSLCertVerificationError):
-            return f"the webhook's certificate is not trusted (error {error.reason.verify_code})", False
-        return f"cannot reach the webhook: {_describe(error.reason)}", True
-    except (OSError, HTTPException, ValueError) as error:
-        return f"the webhook did not answer: {_describe(error)}", False
-    return ("" if 200 <= status < 300 else f"the webhook answered with status {status}"), status in TRY_LATER
+            return _Outcome(f"the webhook's certificate is not trusted (error {error.reason.verify_code})")
+        if refused := _TUNNEL_REFUSED.match(str(error.reason)):
+            return _refusal("proxy", int(refused[1]))
+        return _Outcome(f"cannot reach the webhook: {_describe(error.reason)}", True)
+    except (ValueError, InvalidURL):
+        return _Outcome("the URL of the webhook or of its proxy is not valid")
+    except (OSError, HTTPException) as error:
+        return _Outcome(f"the webhook did not answer: {_describe(error)}", True)
+    return _Outcome("") if 200 <= status < 300 else _refusal("webhook", status, _seconds(retry_after))
+
+
+def _refusal(who: str, status: int, retry_after: float = 0.0) -> _Outcome:
+    if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        return _Outcome(f"the proxy answered with status {status}; check the user and password in its URL")
+    return _Outcome(f"the {who} answered with status {status}", status in TRY_LATER, retry_after)
+
+
+def _seconds(retry_after: str) -> float:
+    """Return the wait that a Retry-After header asks for, in seconds or as a date. It is 0 if malformed."""
+    if re.fullmatch(r"[0-9]+(\.[0-9]+)?", retry_after.strip()):
+        return float(retry_after)
+    try:
+        date = parsedate_tz(retry_after)
+        return max(0.0, mktime_tz(date) - time.time()) if date else 0.0
+    except (ValueError, OverflowError):
+        return 0.0
 
 
 def _request(notification: Notification) -> urllib.request.Request:

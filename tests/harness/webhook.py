@@ -7,16 +7,21 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
 
 class Webhook(ThreadingHTTPServer):
-    """Answers with the statuses in `statuses`, and then with 200. With None, it does not answer."""
+    """Answers with the statuses in `statuses`, and then with 200. With None, it does not answer.
+
+    With 0, it closes the connection. As a proxy it answers in the same way, and forwards nothing.
+    """
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.statuses: list[int | None] = []
-        self.requests: list[tuple[str, dict[str, str], dict[str, object]]] = []
+        self.requests: list[tuple[str, dict[str, str], Any]] = []
+        self.retry_after = ""
         self.closing = threading.Event()
 
 
@@ -24,15 +29,22 @@ class _Handler(BaseHTTPRequestHandler):
     server: Webhook
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        text = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        body = json.loads(text) if self.headers.get_content_type() == "application/json" else text
         self.server.requests.append((self.path, dict(self.headers), body))
         status = self.server.statuses.pop(0) if self.server.statuses else 200
         if status is None:
             self.server.closing.wait()
+        if not status:
             return
         self.send_response(status)
         self.send_header("Location", "/elsewhere")
+        if self.server.retry_after:
+            self.send_header("Retry-After", self.server.retry_after)
         self.end_headers()
+
+    def do_CONNECT(self) -> None:
+        self.do_POST()
 
     def log_message(self, *arguments: object) -> None:
         pass

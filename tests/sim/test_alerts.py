@@ -66,6 +66,18 @@ def test_crash_and_return_are_each_reported_once():
     assert moved == "web has moved from alpha to beta. It is active (was alpha: node lost)."
 
 
+def test_alertmanager_is_told_what_is_well_at_the_start_and_of_recoveries_that_are_not_selected():
+    conf = "alert a {\n webhook = alertmanager+http://h/\n events = service_failed\n}\n"
+    cluster = started(conf + "alert = slack+http://h/\n" + WEB % "")
+    cluster.pass_time(QUIET)
+    assert ([one[1] for one in sent(cluster, "a")], sent(cluster)) == (["service_started"], [])
+    for operation in (Operation.LOCK, Operation.UNLOCK):
+        for name in NAMES[:3]:
+            assert cluster.order(operation, name) == "OK"
+        cluster.pass_time(QUIET)
+    assert [one[1] for one in sent(cluster, "a")[1:]] == ["service_failed", "service_recovered"]
+
+
 def test_partition_without_quorum_reports_only_that():
     cluster = started("alert a {\n run = /bin/page\n events = node quorum service_moved\n}\n" + WEB % "")
     cluster.partition([1], [2, 3])

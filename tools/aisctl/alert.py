@@ -53,8 +53,11 @@ def test(name: str | None, file: str | None) -> int:
 
     \b
     To get alerts, add one such line to amf.conf, and run `aisctl config apply`:
-        alert = https://chat.example.com/hooks/TOKEN
+        alert = https://pager.example.com/TOKEN
+        alert = slack+https://hooks.slack.com/services/TOKEN
         alert = /usr/local/bin/page-me
+
+    Like slack+, there are mattermost+, discord+, teams+, ntfy+ and alertmanager+.
     """
     cluster, alerts = _read(file)
     chosen = [one for one in alerts if name in (None, one.name)]
@@ -103,7 +106,7 @@ def _deliver(destination: Destination, event: Event, origin: Origin) -> str:
             start_new_session=True,
         )  # fmt: skip
         with suppress(subprocess.TimeoutExpired):
-            process.wait(destination.alert.timeout)
+            process.wait(destination.time_limit)
         timed_out = process.returncode is None
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

@@ -17,7 +17,7 @@ from aisexec.config.amf.check_options import duration, user
 from aisexec.config.amf.commands import argv
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.problems import Problems, Where
-from aisexec.config.types.cluster import Alert, EventKind
+from aisexec.config.types.cluster import Alert, EventKind, WebhookFormat
 
 DESTINATIONS_MAX: Final = 32
 """The most webhooks and commands in a file. A command counts once for each of its recipients."""
@@ -30,7 +30,8 @@ ONLY_WITH: Final = {"recipient": "run", "timestamp_format": "run", "header": "we
 
 _NAME: Final = re.compile(r"[\w.-]{1,64}", re.ASCII)
 _WORD: Final = re.compile(r"\w{0,32}")
-_URL: Final = re.compile(r"""["']?\w+://""")
+_URL: Final = re.compile(r"""["']?[\w+]+://""")
+_FORMAT: Final = re.compile(r"(\w+)\+(?=\w+://)")
 _HEADER: Final = re.compile(r"([A-Za-z0-9-]+):\s*([ -~]+)")
 _VARIABLE: Final = re.compile(r"([A-Za-z_]\w*)=(.*)", re.ASCII | re.DOTALL)
 
@@ -81,10 +82,12 @@ def _alert(block: Block, builder: Builder) -> Alert | None:
         what = f"alert {block.name} is longer than {ALERT_TEXT_MAX} bytes"
         problems.error(block.where, what, "move the details into a script")
     repeated = {key: [item for item in block.items if item.key == key] for key in REPEATED}
+    form, url = _webhook(lines["webhook"], problems) if "webhook" in lines else (WebhookFormat.EVENT, "")
     alert = Alert(
         block.name,
         argv=_command(lines["run"], builder) if "run" in lines else (),
-        url=_url(lines["webhook"], problems) if "webhook" in lines else "",
+        url=url,
+        format=form,
         recipients=tuple(dict.fromkeys(_recipient(item, problems) for item in repeated["recipient"])),
         headers=tuple(_header(item, problems) for item in repeated["header"]),
         env=_environment(repeated["environment"], problems),
@@ -138,8 +141,19 @@ def _command(item: Item, builder: Builder) -> tuple[str, ...]:
     return command
 
 
-def _url(item: Item, problems: Problems) -> str:
-    url = _unquoted(item.value)
+def _webhook(item: Item, problems: Problems) -> tuple[WebhookFormat, str]:
+    url, form = _unquoted(item.value), WebhookFormat.EVENT
+    if prefix := _FORMAT.match(url):
+        url, known = url[prefix.end() :], [one.value for one in WebhookFormat if one.value]
+        if prefix[1] in known:
+            form = WebhookFormat(prefix[1])
+        else:
+            what = f"there is no webhook format {_first_word(prefix[1])!r}"
+            problems.error(item.where, what, suggest(prefix[1], known))
+    return form, _url(url, item, problems)
+
+
+def _url(url: str, item: Item, problems: Problems) -> str:
     try:
         parts = urlsplit(url)
         is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0

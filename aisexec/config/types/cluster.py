@@ -206,6 +206,18 @@ class EventKind(Enum):
         return self.value.partition("_")[0]
 
 
+class WebhookFormat(Enum):
+    """The kind of request that a webhook expects. amf.conf has it before the URL, as in slack+https://."""
+
+    EVENT = ""
+    SLACK = "slack"
+    MATTERMOST = "mattermost"
+    DISCORD = "discord"
+    TEAMS = "teams"
+    NTFY = "ntfy"
+    ALERTMANAGER = "alertmanager"
+
+
 @dataclass(frozen=True, slots=True, repr=False)
 class Alert(Described):
     """A command or a webhook that is told of events. Only its name may be shown: the rest can be secret."""
@@ -222,6 +234,7 @@ class Alert(Described):
     user: str = ""
     timeout: float = 30.0
     timestamp_format: str = "%H:%M:%S.%06N"
+    format: WebhookFormat = added(WebhookFormat.EVENT)  # noqa: RUF009
 
 
 class Allowance(NamedTuple):

@@ -51,6 +51,7 @@ def test_alerts_and_hooks_are_parsed_distributed_and_change_no_component():
     document = document_of(cluster)
     assert unpack_document(document.data, document.fingerprint).cluster == cluster
     assert "alerts" not in repr(plain)
+    assert " format=" not in repr(cluster)
     assert "hooks" not in repr(plain)
 
 
@@ -60,6 +61,8 @@ def test_alerts_and_hooks_are_parsed_distributed_and_change_no_component():
         ("alert: https://h/SECRET", "write alert = URL"),
         ("webhook = https://h/SECRET", "write alert = URL"),
         ("alert = ftp://h/SECRET", "not a valid URL"),
+        ("alert = slak+https://h/SECRET", "did you mean 'slack'"),
+        ("alert = slack+ftp://h/SECRET", "not a valid URL"),
         ("alert = https://h:SECRET/", "not a valid URL"),
         ("alert = https://h/SECRET\u200b", "invisible"),
         ("alert = h/SECRET", "begins with https://"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from itertools import permutations
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from aisexec.config.types.cluster import EventKind
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.failover.alerts import codec
+from aisexec.services.failover.alerts.alertmanager import OPEN_TIME, alerts_for
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.alerts.messages import Complete, Event, Finished, Pending, Reported
 
@@ -20,6 +22,13 @@ ENTRIES = [
     Finished("1", "a", True),
     Finished("1", "a", False),
 ]
+
+
+def test_alertmanager_gets_the_right_dates():
+    for seconds in (0, 951_782_400, 951_868_799, 1_798_761_599, 1_798_761_600, 4_107_542_400, 9_000_000_000):
+        (alert,) = alerts_for(EVENT._replace(time=seconds * 10**9), "shop", ())
+        times = [datetime.fromisoformat(alert[name]).timestamp() for name in ("startsAt", "endsAt")]
+        assert times == [seconds, seconds + OPEN_TIME]
 
 
 def test_entries_survive_encoding():

@@ -7,6 +7,9 @@ import os
 import re
 import shutil
 import socket
+import threading
+import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -61,10 +64,10 @@ def deliver(one, recipient, kind, text="the text", path=os.defpath):
     assert alert._deliver(Destination(one, recipient), event, Origin("shop", "alpha", {"PATH": path})) == ""
 
 
-def test_webhook_gets_the_event_and_is_asked_again_only_if_it_has_not_processed_it(send):
+def test_webhook_gets_the_event_and_is_asked_again_after_a_server_error(send):
     with serving() as hook:
         url = hook.url.replace("//", "//me:SECRET%21@")
-        hook.statuses = [503]
+        hook.statuses = [500]
         text = f"alert a {{\n webhook = {url}/SECRET?x={{1}}\n header = X-Token: SECRET\n}}"
         assert send(text) == (0, [""])
         (path, headers, body), again = hook.requests
@@ -73,10 +76,32 @@ def test_webhook_gets_the_event_and_is_asked_again_only_if_it_has_not_processed_
         assert headers["Authorization"] == "Basic bWU6U0VDUkVUIQ=="
         assert headers["Idempotency-Key"] == body["id"]
         assert (body["event"], body["cluster"]) == ("test", "shop")
-        for status in (500, 307):
+        for status in (400, 307):
             hook.statuses, hook.requests = [status], []
             assert send(f"alert = {hook.url}/SECRET") == (1, [f"the webhook answered with status {status}"])
             assert len(hook.requests) == 1
+
+
+@pytest.mark.tier("ci")
+def test_retry_after_extends_the_timeout(send):
+    with serving() as hook:
+        hook.statuses, hook.retry_after = [429], "4"
+        assert send(f"alert a {{\n webhook = {hook.url}\n timeout = 3s\n}}") == (0, [""])
+
+
+@pytest.mark.tier("ci")
+def test_endless_answer_ends_with_the_timeout(send):
+    def drip():
+        with server.accept()[0] as connection, suppress(OSError):
+            while connection.send(b"H"):
+                time.sleep(0.05)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=drip, daemon=True).start()
+        text = f"alert a {{\n webhook = http://127.0.0.1:{server.getsockname()[1]}/\n timeout = 1s\n}}"
+        status, (error,) = send(text)
+    assert status == 1
+    assert error.endswith("timed out")
 
 
 def test_failures_name_their_cause_and_no_secret(send, tmp_path):

@@ -41,8 +41,8 @@ class SimulatedNotifier:
         notification = Notification(**json.loads(command.input))
         content = notification.argv
         if notification.body:
-            event = json.loads(notification.body)
-            content = [event[name] for name in ("id", "event", "service", "node", "text")]
+            names = "ID", "EVENT", "SERVICE", "NODE", "TEXT"  # the body depends on the webhook's format
+            content = [notification.env[f"AISEXEC_{name}"] for name in names]
         is_late = notification.argv[:1] == [HANGING_COMMAND] or timeout < NOTIFYING
 
         def end() -> None:

@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState
+from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState, WebhookFormat
 from aisexec.services.base.programs import Command, Ran, describe_failure
+from aisexec.services.failover.alerts.alertmanager import alerts_for
+from aisexec.services.failover.alerts.chat import chat_request
 from aisexec.services.failover.alerts.messages import Event
-from aisexec_guard.protocol import NOTIFIER, Notification
+from aisexec_guard.protocol import NOT_SHOWN, NOTIFIER, RETRY_AFTER_MAX, SECRET_MIN, Notification
 
 PACEMAKER_VERSION: Final = "2.1.0"
 """The release whose interface for alert agents is provided."""
 
-NOT_SHOWN: Final = "(not shown)"
-
-SECRET_MIN: Final = 4
-"""Shorter values are not removed from a command's output, where they would match by chance."""
+_SIGALRM: Final = 14
+"""The signal by which the notifier ends a request that outlasts its timeout."""
 
 _OPERATIONS: Final = {
     EventKind.SERVICE_MOVED: ("start", 0),
@@ -48,6 +48,17 @@ class Destination(NamedTuple):
 
     alert: Alert
     recipient: str
+
+    @property
+    def time_limit(self) -> float:
+        """The seconds after which a delivery is killed."""
+        return self.alert.timeout + (RETRY_AFTER_MAX if self.alert.url else 0.0)
+
+    def wants(self, event: Event, *, is_news: bool) -> bool:
+        """Return True if an event is to be delivered here."""
+        if self.alert.format is WebhookFormat.ALERTMANAGER:
+            return bool(alerts_for(event, "", self.alert.events))
+        return is_news and (not self.alert.events or event.kind in self.alert.events)
 
 
 class Origin(NamedTuple):
@@ -87,8 +98,15 @@ def alert_command(destination: Destination, event: Event, origin: Origin, sequen
     env |= {f"AISEXEC_{name.upper()}": str(value) for name, value in fields.items()}
     crm = {"recipient": destination.recipient, "node_sequence": sequence, **_pacemaker_variables(event)}
     env |= {f"CRM_alert_{name}": str(value) for name, value in crm.items()}
-    headers = {"Idempotency-Key": event.id, **dict(alert.headers)}
-    body = json.dumps(fields) + "\n"
+    headers: dict[str, str] = {}
+    if alert.format is WebhookFormat.EVENT:
+        body = json.dumps(fields) + "\n"
+    elif alert.format is WebhookFormat.ALERTMANAGER:
+        body = json.dumps(alerts_for(event, origin.cluster, alert.events))
+    else:
+        line = printable(f"{origin.cluster}: {event.text}" if origin.cluster else event.text)
+        body, headers = chat_request(alert.format, event.kind, line)
+    headers |= {"Idempotency-Key": event.id, **dict(alert.headers)}
     return _command(
         Notification(
             list(alert.argv), env, alert.user, alert.timeout, body, alert.url, headers, event.time,
@@ -143,6 +161,8 @@ def problem_of(result: Ran, destination: Destination | None = None) -> str:
     if not (result.status or result.timed_out):
         return ""
     output = result.output
+    if destination is not None and destination.alert.url and result.status == -_SIGALRM:
+        result = result._replace(timed_out=True)
     if destination is not None and destination.alert.url and not result.timed_out and result.status == 1:
         return printable(output.rpartition("\n")[2])  # the notifier's own words
     if destination is not None:

@@ -64,7 +64,7 @@ class Deliveries:
                 self._sequence += 1
                 command = alert_command(destination, event, self._origin(), self._sequence)
                 on_done = partial(self._on_done, name, destination, event)
-                self.runner.run(name, command, destination.alert.timeout, on_done)
+                self.runner.run(name, command, destination.time_limit, on_done)
 
     def _on_done(self, name: str, destination: Destination, event: Event, result: Ran) -> None:
         self._finish(name, event, problem_of(result, destination))

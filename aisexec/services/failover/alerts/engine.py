@@ -149,8 +149,8 @@ class Alerts(Service):
 
     def _report(self) -> bool:
         """Report the changes among the next subjects. Return True if more subjects are due."""
-        for event, reported in self._observer.changes():
-            if event is not None and (names := self._subscribers(event)):
+        for event, reported, is_news in self._observer.changes():
+            if event is not None and (names := self._subscribers(event, is_news=is_news)):
                 # If the ring breaks between the two entries, a repeat is better than a loss.
                 self._publish(Pending(event, tuple(names), is_claimed=True))
                 for name in names:
@@ -158,9 +158,9 @@ class Alerts(Service):
             self._publish(reported)
         return self._observer.is_scanning
 
-    def _subscribers(self, event: Event) -> Sequence[str]:
+    def _subscribers(self, event: Event, *, is_news: bool) -> Sequence[str]:
         destinations = self._deliveries.destinations.items()
-        return [name for name, (alert, _) in destinations if not alert.events or event.kind in alert.events]
+        return [name for name, one in destinations if one.wants(event, is_news=is_news)]
 
     def _start_deliveries(self) -> None:
         if self._leave_by is None:

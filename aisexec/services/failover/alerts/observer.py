@@ -53,6 +53,8 @@ class Change(NamedTuple):
 
     event: Event | None
     reported: Reported
+    is_news: bool = True
+    """False if the event only says that a subject is well when it is first seen."""
 
 
 class Observer:
@@ -168,13 +170,20 @@ class Observer:
         event = Event(ident, kind, now, text, printable(service), node, nodeid)
         return Change(event, reported._replace(version=abs(reported.version)))
 
+    def _baseline(
+        self, subject: str, state: str, kind: EventKind, text: str, service: str = "", nodeid: int = 0
+    ) -> Change:
+        """Record a first state that is no problem. Alertmanager may hold one from before a restart."""
+        event = self._event(subject, state, kind, text, service, nodeid).event
+        return Change(event, self._silent(subject, state).reported, is_news=False)
+
     # The subjects.
 
     def _of_quorum(self, view: View) -> Iterator[Change]:
         state, members = PRESENT if self.has_quorum else LOST, view.named(self._context.members)
         if self._state(QUORUM) is None:  # a node that has just booted has lost nothing
             if state == PRESENT:
-                yield self._silent(QUORUM, state)
+                yield self._baseline(QUORUM, state, EventKind.QUORUM_REGAINED, "The cluster has quorum.")
             elif self._context.machine.has_earlier_guard:  # only the daemon is new, and services may run
                 advice = self._ledger.explain.confirm_off_advice()
                 if advice and self._is_due(QUORUM, state):
@@ -196,7 +205,8 @@ class Observer:
         before = self._state(subject)
         if nodeid not in view.absences:
             if before is None:
-                yield self._silent(subject, PRESENT)
+                text = f"{name} is a member."
+                yield self._baseline(subject, PRESENT, EventKind.NODE_RETURNED, text, "", nodeid)
             elif self._is_due(subject, PRESENT):
                 text = f"{name} has returned."
                 yield self._event(subject, PRESENT, EventKind.NODE_RETURNED, text, "", nodeid)
@@ -228,6 +238,9 @@ class Observer:
         if before is None:
             if state == BROKEN:
                 yield self._silent(subject, WORKING)
+            else:
+                text = f"The fencing of {name} has not failed a test."
+                yield self._baseline(subject, WORKING, EventKind.FENCING_RECOVERED, text, "", nodeid)
         elif self._is_due(subject, state):
             kind, text = EventKind.FENCING_RECOVERED, f"The fencing of {name} no longer fails its test."
             if state == BROKEN:
@@ -274,7 +287,8 @@ class Observer:
         subject, state = HEALTH + health.name, health.state.name
         before = self._state(subject)
         if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
-            yield self._silent(subject, state)
+            kind = EventKind.SERVICE_STARTED if health.state is Health.HEALTHY else EventKind.SERVICE_STOPPED
+            yield self._baseline(subject, state, kind, f"{health.name} is {state.lower()}.", health.name)
         elif health.state in (Health.FAILED, Health.UNKNOWN) and _is_left_to_operator(view, instance):
             self._is_due(subject, before or "")  # the time to recover begins when maintenance ends
         elif self._is_due(subject, state, in_transition=health.in_transition):
