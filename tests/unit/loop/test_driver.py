@@ -15,6 +15,7 @@ from aisexec.loop.garbage import Garbage
 from aisexec.net.base import LinkChange, NetStats, Received, Transport
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.service import Service
+from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.totem.settings import Settings
 from aisexec.turn import _turn
 from aisexec_ipc.server.server import Server
@@ -107,7 +108,8 @@ def env(monkeypatch: pytest.MonkeyPatch) -> Iterator[Setup]:
 def test_stored_state_is_read_once_before_the_network_and_all_timers_start(monkeypatch, request) -> None:
     """A large journal takes longer than the watchdog's timeout, and than the wait for the other nodes."""
     steps = []
-    monkeypatch.setattr(Service, "restore", lambda self: steps.append(("restore", self.id)))
+    for kind in (Service, FenceMonitor):
+        monkeypatch.setattr(kind, "restore", lambda self: steps.append(("restore", self.id)))
     monkeypatch.setattr(Network, "start", lambda self, on_ready: steps.append("network"))
     services = request.getfixturevalue("env").driver._executive.services
     assert steps == [*(("restore", number) for number in services), "network"]
