@@ -11,18 +11,13 @@ from contextlib import suppress
 from itertools import count
 from typing import Final
 
+from aisexec.config.secrets import file_has_password
+
 NEW_FILE_MODE: Final = 0o600
 """The mode of a file that did not exist. Only root may read it, because it may contain passwords."""
 
 _ALERT: Final = re.compile(rb"(?:^|\xef\xbb\xbf|\})[ \t]*alert\b", re.MULTILINE)
 """Finds an alert in amf.conf. Its URL or recipient can be a secret, so other users lose their access."""
-
-_PASSWORD: Final = re.compile(
-    rb"^[ \t]*(?:key[ \t]*:|(?:fence|agent|node|environment)[ \t]*[:=]"
-    rb".*(?i:pass|secret|token|community|api_?key|access_key)[\w-]{0,20}(?<!script)(?<!file)(?<!path)=)",
-    re.MULTILINE,
-)
-"""Finds `totem.key`, or the password of a fence agent or a service. Other users lose their access too."""
 
 
 def rehearse(path: str, content: bytes | None) -> None:
@@ -39,6 +34,9 @@ def install(path: str, content: bytes | None, previous: bytes | None) -> None:
     target = os.path.realpath(path)
     old = _read(target)
     if old == content:
+        if content is not None and _is_private(content):  # an operator has edited the file in its place
+            with suppress(OSError):
+                os.chmod(target, stat.S_IMODE(os.stat(target).st_mode) & ~stat.S_IRWXO)
         return
     staged = None if content is None else _stage(target, content)
     try:
@@ -69,6 +67,10 @@ def is_other_than(path: str, contents: Iterable[bytes | None]) -> bool:
         return False
 
 
+def _is_private(content: bytes) -> bool:
+    return _ALERT.search(content) is not None or file_has_password(content)
+
+
 def _read(path: str) -> bytes | None:
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
@@ -92,7 +94,7 @@ def _stage(target: str, content: bytes, suffix: str = "new") -> str:
             with suppress(FileNotFoundError):
                 old = os.stat(target)
                 os.fchown(file.fileno(), old.st_uid, old.st_gid)
-                hidden = stat.S_IRWXO if _ALERT.search(content) or _PASSWORD.search(content) else 0
+                hidden = stat.S_IRWXO if _is_private(content) else 0
                 os.fchmod(file.fileno(), stat.S_IMODE(old.st_mode) & ~hidden)
             file.write(content)
             file.flush()

@@ -176,6 +176,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.host": {
+        "aisexec.config.secrets",
         "aisexec_guard._linux",
         "aisexec_guard.handles",
         "aisexec.config.types",

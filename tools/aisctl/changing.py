@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from aisexec.checking import read_configuration
 from aisexec.config.load import Loaded, file_paths
@@ -17,6 +17,9 @@ from aisexec.services.configuration.distribution.messages import Change, File, O
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
+
+_KEY_AND_REST: Final = re.compile(r"(.[\s#]*[\w.]*).*")
+"""A line of a diff. A comment or a wrong line may have a password before its first colon."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +46,7 @@ class Proposal:
             labels = f"{name} (in use)", self.sources.get(name, f"{name} (new)")
             for line in difflib.unified_diff(old, new, *labels, n=2, lineterm=""):
                 is_secret = name == COROSYNC_CONF and may_be_secret(line[1:].strip())
-                lines.append(f"{line.partition(':')[0]}: {NOT_SHOWN}" if is_secret else line)
+                lines.append(_KEY_AND_REST.sub(rf"\1: {NOT_SHOWN}", line, count=1) if is_secret else line)
         return "\n".join(lines)
 
     def findings(self, outcome: Outcome, kind: str) -> list[str]:

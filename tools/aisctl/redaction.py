@@ -22,7 +22,8 @@ SECRET_LENGTH_MIN: Final = 4
 """Shorter hidden words stay in the logs unless they are named as secrets, because they occur by chance."""
 
 _SECRET: Final = (
-    r"[\w.-]{0,40}?(?:pass|pwd|secret|token|community|credential|auth|api_?key|access_key)[\w.-]{0,40}"
+    r"[\w.-]{0,40}?(?:pass|pwd|secret|token|community|credential|auth|(?:api|access)[_-]?key|[_-]kg)"
+    r"[\w.-]{0,40}"
 )
 _SECRET_NAME: Final = re.compile(rf"{_SECRET}|-p|key", re.I)
 
@@ -54,7 +55,11 @@ _IN_LOGS: Final = (
     re.compile(
         rf"((?<![\w.-])(?:{_SECRET}=|--{_SECRET} +|passw\w{{0,9}}: *))(?:\"[^\"]*\"|'[^']*'|\S+)", re.I
     ),
-    re.compile(r"(\bfence_\w+ (?:\S+ ){0,20}?-p *)\S+"),
+    # These short options are a password, an SNMP community or a cloud's secret key to some agents.
+    *(
+        re.compile(rf"(\bfence_\w+ (?:\S+ ){{0,20}}?-[Pxztvq]{{0,6}}{option} *)(?:\"[^\"]*\"|'[^']*'|\S+)")
+        for option in ("p", "P(?! +-)", "c", "s")
+    ),
     # A reload of release 1.3.4 logs the old and the new value of these keys.
     re.compile(r"((?:totem\.key|(?:amf|\]|node(?:#\d+)?)\.fence)(?:\[\d+\])?: ).*"),
 )
@@ -137,6 +142,7 @@ class Redactor:
         name, equals, value = word.partition("=")
         if previous is not None and previous.startswith("-") and _SECRET_NAME.fullmatch(previous):
             self._secrets.add(word)
+            self._note_parts(word)  # -P may have no value, and this word may be -pPASSWORD
             return HIDDEN
         if equals and _WORD.fullmatch(name.lstrip("-")) and value.strip("=") and not re.match(r"-\w\w", name):
             if _PUBLIC_PARAMETER.fullmatch(name) and re.fullmatch(r"[\w./:,-]+", value):
@@ -146,7 +152,7 @@ class Redactor:
             return f"{name}={HIDDEN}"
         if _HARMLESS.fullmatch(word) or (previous is None and _PROGRAM.fullmatch(word)):
             return word
-        self._suspects.update((word, word.removeprefix("-p")))
+        self._suspects.update((word, re.sub(r"^-[Pxztvq]*[pPcs]", "", word), word.removeprefix("-P")))
         self._note_parts(word)
         return HIDDEN
 

@@ -11,7 +11,8 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, nearest
-from aisexec.services.fencing.fence_agents import SECRET_OPTION, read_agent, split_options
+from aisexec.config.secrets import has_password
+from aisexec.services.fencing.fence_agents import POISON_PILL, SECRET_OPTION, read_agent, split_options
 from aisexec.services.fencing.fence_topology import (
     DEFAULT_DEVICE,
     Device,
@@ -30,6 +31,7 @@ DEVICES_MAX: Final = 256
 SHORTEST_FENCE_MS: Final = 1000
 """No fence agent starts, logs in and switches a node off in less time."""
 
+_WITH_OPTIONS: Final = ("fence", "agent", "node")
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]+")
 _ACTION: Final = re.compile(r"""<action\b[^>]*\bname=["']([\w-]+)["']([^>]*)>""")
 
@@ -53,7 +55,8 @@ class _FenceCheck:
         self._sections: dict[str, Values] = {}
         self._metadata: dict[str, str] = {}
         """The metadata of each program, which is empty if it is unknown."""
-        self._has_password = False
+        self._dump_senders: dict[str, str] = {}
+        """The node for which fence_kdump accepts a message from each `nodename`."""
 
     def run(self) -> None:
         amf, problems = self._amf, self._problems
@@ -75,7 +78,9 @@ class _FenceCheck:
         topology, targets = fence_topology(self._root)
         for node, target in zip(self._nodes, targets, strict=True):
             self._check_node(topology, node, target)
-        if self._has_password and self._machine.is_public(amf.where.file):
+        sections = (amf, *amf.all("fence_device"), *self._nodes)
+        texts = (item.text for one in sections for item in one.items if item.key in _WITH_OPTIONS)
+        if any(map(has_password, texts)) and self._machine.is_public(amf.where.file):
             write = f"run 'chmod 600 {amf.where.file}', or use password_script"
             problems.warning(amf.where, "all users can read this file, and it has a fence password", write)
 
@@ -180,7 +185,14 @@ class _FenceCheck:
         for device in {one.name: one for level in levels for one in level}.values():
             section = self._sections[device.name]
             where = node.where_of("fence") if section is self._amf else section.where_of("agent")
-            self._has_password |= any(map(SECRET_OPTION.fullmatch, device.options or ()))
+            sender = (device.options or {}).get("nodename") if device.needs_crash_dump else None
+            if sender and (other := self._dump_senders.setdefault(sender, name)) != name:
+                text = f"{device.label} has the same nodename for {other} and {name}"
+                write = "give each node its own, or the crash of one counts as the fence of the other"
+                problems.warning(where, text, write)
+            if device.kind in POISON_PILL and section is not self._amf and section.value("status") == "yes":
+                text = f"{device.label} ignores 'status: yes' (node {name})"
+                problems.warning(where, text, "remove it; the status shows only that a message is written")
             if device.unfences and not device.has_status:
                 problems.error(where, f"{device.label} needs its status for unfencing", "remove 'status: no'")
             for what, write in _mistakes(device, self._metadata[device.program], _written(section, target)):
@@ -223,5 +235,9 @@ def _mistakes(device: Device, metadata: str, is_plug_written: bool) -> Iterator[
     actions = dict(_ACTION.findall(metadata))
     if actions and device.has_status and "status" not in actions:
         yield "has no action 'status'", "write 'status: no' in a fence_device section"
+    if "reboot" in actions and "off" not in actions and device.fence_action(is_alone=True) == "off":
+        yield "has no action 'off'", "write 'action=reboot' and 'status: no', and give it a level of its own"
+    if device.takes_missing_for_off:
+        yield "counts a machine that it cannot find as fenced", "remove missing_as_off unless you need it"
     if 'automatic="1"' in actions.get("on", "") and not device.unfences:
         yield "protects nothing without unfencing", "write 'unfence: yes' in a fence_device section"

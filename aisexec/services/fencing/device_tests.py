@@ -12,10 +12,20 @@ from math import inf
 from typing import Final
 
 from aisexec.services.base.timers import Alarm
-from aisexec.services.fencing.fence_agents import IS_OFF, REPORTS_RUNNING_NODE_OFF
+from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, REPORTS_RUNNING_NODE_OFF
 from aisexec.services.fencing.fence_topology import Device, Target, Topology
 from aisexec.services.fencing.messages import Failure, one_line
-from aisexec.services.fencing.tasks import Notify, Sleep, Steps, Task, Tasks, act, has_status, problem_of
+from aisexec.services.fencing.tasks import (
+    POLL_INTERVAL,
+    Notify,
+    Sleep,
+    Steps,
+    Task,
+    Tasks,
+    act,
+    has_status,
+    problem_of,
+)
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 TEST_COMPONENT: Final = "fence-test="
@@ -40,6 +50,8 @@ class DeviceTests:
         self._on_change = on_change
         self.failures: dict[int, tuple[Failure, ...]] = {}
         """The failed devices of each tested node. An absent node's entry stays until its next test."""
+        self.misreporting: dict[tuple[int, str], tuple[tuple[str, ...], Mapping[str, str] | None]] = {}
+        """The agent and options with which a device last called a running node off, by node id and device."""
         self._names: Mapping[int, str] = {}
         self._assigned: Set[int] = frozenset()
         self._due: dict[int, float] = {}
@@ -101,10 +113,10 @@ class DeviceTests:
     def _test(self, target: Target, devices: list[Device]) -> Steps:
         failed, found = {one.device for one in self.failures.get(target.nodeid, ())}, []
         for device in devices:
-            problem, name = (yield from _ask(device)), one_line(device.name)
+            problem, name = (yield from self._ask(target, device)), one_line(device.name)
             if problem and name not in failed and target.nodeid not in self._requested:
                 yield Sleep(self._pause)  # the device may have been busy
-                problem = yield from _ask(device)
+                problem = yield from self._ask(target, device)
             if problem:
                 found.append(Failure(target.nodeid, name, one_line(problem)))
         yield Notify(partial(self._on_tested, target, tuple(found)))
@@ -124,11 +136,18 @@ class DeviceTests:
         if found != before:
             self._on_change()
 
-
-def _ask(device: Device) -> Steps:
-    """Return what is wrong with the device of a member, or an empty string."""
-    result = yield from act(device, device.test_action)
-    if device.has_status and has_status(result, IS_OFF):
-        # A member may lack access to storage until it has unfenced itself.
-        return "" if device.unfences else f"{device.label} {REPORTS_RUNNING_NODE_OFF}"
-    return problem_of(device, result)
+    def _ask(self, target: Target, device: Device) -> Steps:
+        """Return what is wrong with the device of a member, or an empty string."""
+        result = yield from act(device, device.test_action)
+        if has_status(result, IS_ON):
+            self.misreporting.pop((target.nodeid, device.name), None)
+        if not (device.has_status and has_status(result, IS_OFF)):
+            return problem_of(device, result)
+        if device.unfences:  # a member may lack access to storage until it has unfenced itself
+            return ""
+        # The answer is wrong only if the node passes the token afterwards. Losing the ring ends the test.
+        answered_at = self._context.now
+        while self._context.rotation_began_at < answered_at:
+            yield Sleep(POLL_INTERVAL)
+        self.misreporting[target.nodeid, device.name] = device.argv, device.options
+        return f"{device.label} {REPORTS_RUNNING_NODE_OFF}"

@@ -1,8 +1,8 @@
 """The fence monitor: shares the results of device tests and the history of fence actions among the members.
 
-Only status, history and alerts read it, so nothing here changes what the ledger decides. It is a service of
-its own because release 1.4.0 and corosync silently drop the messages of a service that they do not have. It
-takes no part in synchronisation, which a failover waits for.
+Only status, history and alerts read the reports, so they do not change what the ledger decides. It is a
+service of its own because release 1.4.0 and corosync silently drop the messages of a service that they do not
+have. It takes no part in synchronisation, which a failover waits for.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.fencing import messages
 from aisexec.services.fencing.device_tests import DeviceTests
-from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Topology
+from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Device, Topology
 from aisexec.services.fencing.history import FenceHistory
 from aisexec.services.fencing.messages import FENCE_FAILURES_MAX, Action, Departure, Failure, Report, one_line
 from aisexec.services.fencing.tasks import POLL_INTERVAL, Tasks
@@ -62,6 +62,10 @@ class FenceMonitor(Service):
         """Return True if a member has reported a result for a node's devices."""
         report = self._reports.get(tester, Report())
         return nodeid in report.passed or any(one.nodeid == nodeid for one in report.failures)
+
+    def misreports(self, nodeid: int, device: Device) -> bool:
+        """Return True if a test on this node has shown that a device calls a running node off."""
+        return self._tests.misreporting.get((nodeid, device.name)) == (device.argv, device.options)
 
     # Inputs from the ledger.
 

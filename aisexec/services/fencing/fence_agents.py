@@ -23,6 +23,19 @@ SHORT: Final = {
 
 SHORT_ALONE: Final = {"P": "lanplus", "x": "ssh", "z": "ssl", "t": "notls", "v": "verbose", "q": "quiet"}
 
+_SNMP: Final = (
+    "apc_snmp", "cisco_mds", "eaton_snmp", "emerson", "ibmblade", "ifmib", "intelmodular", "ipdu", "lindypdu",
+    "tripplite_snmp",
+)  # fmt: skip
+_CLOUDS: Final = ("aliyun", "aws", "aws_vpc_net")
+
+OWN_SHORT: Final = {
+    **{f"fence_{kind}": {"c": "community", "P": "snmp_priv_passwd"} for kind in _SNMP},
+    **{f"fence_{kind}": {"a": "access_key", "s": "secret_key", "r": "region"} for kind in _CLOUDS},
+    "fence_kdump": {"n": "nodename", "p": "ipport", "t": "timeout", "f": "family"},
+}
+"""The short options with a value that mean something else to some agents."""
+
 WITHOUT_STATUS: Final = frozenset(
     {"fence_kdump", "fence_heuristics_ping", "fence_ovh", "fence_rcd_serial", "fence_sbd"}
 )
@@ -33,13 +46,29 @@ been written, and not that the node has had the time to obey it.
 WITHOUT_REBOOT: Final = frozenset({"fence_kdump"})
 """Those of WITHOUT_STATUS that have only the action `off`."""
 
+WITHOUT_OFF: Final = frozenset({"fence_rcd_serial"})
+"""Those of WITHOUT_STATUS that have only the action `reboot`."""
+
+POISON_PILL: Final = frozenset({"fence_sbd"})
+"""The agents that leave a message for the node, and wait until it must have obeyed. Their `off` does neither
+if it finds a message. Their `reboot` with `method=cycle` always does both.
+"""
+
+ALREADY_OFF: Final = "Success: Already OFF"
+"""What agents print if `off` has done nothing, because their own status was "off"."""
+
 UNFENCING: Final = frozenset({"fence_scsi", "fence_mpath"})
 """The agents that protect nothing until each node has run their action `on` for itself."""
 
 FABRIC: Final = frozenset(
-    {"fence_aws_vpc_net", "fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_sanbox2"}
-)
-"""The agents that disable a port of a switch or a virtual network, and leave the node running."""
+    {
+        "fence_aws_vpc_net", "fence_brocade", "fence_cisco_mds", "fence_compute", "fence_evacuate",
+        "fence_ifmib", "fence_sanbox2",
+    }
+)  # fmt: skip
+"""The agents that disable a port of a switch, a virtual network or a cloud's use of the node, and leave the
+node running.
+"""
 
 CRASH_DUMP: Final = frozenset({"fence_kdump"})
 """The agents that succeed only while a node is writing a crash dump, and so not after a power failure."""
@@ -48,7 +77,8 @@ HEURISTICS: Final = frozenset({"fence_heuristics_ping"})
 """The agents that only decide whether the rest of their level is tried, and do nothing to the node."""
 
 SECRET_OPTION: Final = re.compile(
-    r"(?!.*_(?:script|file|path)$).*(?:pass|secret|token|community|api_?key|access_key).*", re.IGNORECASE
+    r"(?!.*[_-](?:script|file|path)$).*(?:pass|secret|token|community|(?:api|access)[_-]?key|[_-]kg$).*",
+    re.IGNORECASE,
 )
 """Matches the names of the options whose values are secret."""
 
@@ -72,27 +102,30 @@ class Agent(NamedTuple):
 
 def agent_input(options: Mapping[str, str], node: str, action: str) -> str:
     """Return an agent's standard input for an action on a node."""
-    given = {**options, "action": action, "nodename": node}
+    given = {**options, "action": action, "nodename": options.get("nodename") or node}
     return "".join(f"{name}={value}\n" for name, value in given.items())
 
 
 def hide_secrets(output: str, options: Mapping[str, str]) -> str:
     """Return an agent's output without the values of secret options.
 
-    Agents also quote the lines that they do not understand, and one of those may be a misspelt `password`.
+    Agents also quote the lines that they do not understand, and one of those may be a misspelt `password`,
+    or the rest of a password with a space, which has become an option with the value 1.
     """
     for name, value in sorted(options.items(), key=lambda option: -len(option[1])):
         if value and SECRET_OPTION.fullmatch(name):
             output = output.replace(value, HIDDEN)
+        if value == "1":
+            output = output.replace(f"'{name}=1'", f"'{HIDDEN}'")
         output = output.replace(f"{name}={value}", f"{name}={HIDDEN}")
     return output
 
 
-def split_options(line: str) -> dict[str, str]:
-    """Parse a line of options. Raise ValueError for open quotes."""
+def split_options(line: str, program: str = "") -> dict[str, str]:
+    """Parse a line of options for an agent. Raise ValueError for open quotes."""
     import shlex  # imported late, because most clusters have no fencing
 
-    return dict(read_options(shlex.split(line)))
+    return dict(read_options(shlex.split(line), program))
 
 
 def read_agent(command: str) -> Agent | None:
@@ -103,23 +136,28 @@ def read_agent(command: str) -> Agent | None:
     if not "".join(command.split()[:1]).rpartition("/")[2].startswith("fence_"):
         return None
     program, *words = shlex.split(command)
-    options = dict(read_options(words))
+    options = dict(read_options(words, program))
     action = options.pop("action", "off")
     return Agent(program, options, action)
 
 
-def read_options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
+def read_options(words: Sequence[str], program: str = "") -> Iterator[tuple[str, str]]:
     """Yield the options in any of the forms `ip=192.0.2.1 lanplus=1`, `--ip=192.0.2.1` and `-a 192.0.2.1 -P`.
     """
-    rest = list(words)
+    rest, short = list(words), SHORT | OWN_SHORT.get(program.rpartition("/")[2], {})
     while rest:
         word = rest.pop(0)
         name, has_value, value = word.lstrip("-").partition("=")
         if word.startswith("-") and not word.startswith("--"):
             name, value = word[1:2], word[2:]
-            has_value = "" if name in SHORT and not value else "="
+            if name not in short and name in SHORT_ALONE and value[:1].isalpha():  # as in -vp PASSWORD
+                rest.insert(0, f"-{value}")
+                value = ""
+            has_value = "" if name in short and not value else "="
             value = value or "1"
-            name = SHORT.get(name) or SHORT_ALONE.get(name, name)
+            name = short.get(name) or SHORT_ALONE.get(name, name)
         if not has_value:
-            value = rest.pop(0) if rest and not rest[0].startswith("-") and "=" not in rest[0] else "1"
+            is_secret = word.startswith("-") and SECRET_OPTION.fullmatch(name)  # it may look like an option
+            is_next = rest and (is_secret or not (rest[0].startswith("-") or "=" in rest[0]))
+            value = rest.pop(0) if is_next else "1"
         yield name.replace("-", "_"), value

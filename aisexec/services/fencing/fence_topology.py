@@ -70,21 +70,30 @@ class Device(NamedTuple):
         return self.argv[0]
 
     @property
+    def kind(self) -> str:
+        """The agent's name, without a directory."""
+        return self.program.rpartition("/")[2]
+
+    @property
     def cuts_power(self) -> bool:
         """False if the node keeps running when this device has fenced it."""
-        agent = self.program.rpartition("/")[2]
-        is_storage = self.unfences or agent in fence_agents.UNFENCING | fence_agents.FABRIC
+        is_storage = self.unfences or self.kind in fence_agents.UNFENCING | fence_agents.FABRIC
         return not (is_storage or self.is_heuristic)
 
     @property
     def is_heuristic(self) -> bool:
         """True if the device does nothing to the node, and only decides whether its level goes on."""
-        return self.program.rpartition("/")[2] in fence_agents.HEURISTICS
+        return self.kind in fence_agents.HEURISTICS
 
     @property
     def needs_crash_dump(self) -> bool:
         """True if the device fences only a node whose kernel has crashed."""
-        return self.program.rpartition("/")[2] in fence_agents.CRASH_DUMP
+        return self.kind in fence_agents.CRASH_DUMP
+
+    @property
+    def takes_missing_for_off(self) -> bool:
+        """True if the agent is told to report a machine that it cannot find as off."""
+        return "missing_as_off" in (self.options or ())
 
     @property
     def test_action(self) -> str:
@@ -95,6 +104,12 @@ class Device(NamedTuple):
     def label(self) -> str:
         """The device's name in messages."""
         return self.program if self.name == DEFAULT_DEVICE else f"{self.name} ({self.program})"
+
+    def fence_action(self, *, is_alone: bool) -> str:
+        """Return the action that fences the node. `is_alone` is False if its level has other devices."""
+        # Two power supplies that are rebooted one after the other never leave the node without power.
+        is_reboot = self.reboots and not self.has_status and is_alone
+        return "reboot" if is_reboot or self.kind in fence_agents.WITHOUT_OFF else "off"
 
     def command(self, action: str) -> Command:
         """Return the command for an action. A custom command has only the action `off`."""
@@ -184,16 +199,22 @@ class Topology:
             return {"yes": True, "no": False}.get(values.text(prefix + key) if prefix else "", default)
 
         kind = agent.program.rpartition("/")[2]
-        options = agent.options | split_options(own)
+        options = agent.options | split_options(own, kind)
         options.pop("action", None)
         if prefix and options.keys().isdisjoint(("plug", "port", "key")):
             options["plug"] = target.name  # agents such as fence_sbd do not read `nodename`
         if kind == "fence_sbd" and "power_timeout" not in options:
             options.setdefault("disable_timeout", "1")  # or it gives up after 30 s, whatever msgwait is
+        if options.get("missing_as_off", "").lower() in ("0", "no", "off", "false"):
+            del options["missing_as_off"]  # agents only test whether the option is there
         unfences = switch("unfence", kind in fence_agents.UNFENCING)
         has_status = switch("status", kind not in fence_agents.WITHOUT_STATUS)
-        reboots = agent.action == "reboot" and not unfences and kind not in fence_agents.WITHOUT_REBOOT
-        return Device(name, target.name, (agent.program,), options, timeout, has_status, unfences, reboots)
+        if kind in fence_agents.POISON_PILL:  # no setting may make a message count as its effect
+            has_status, options["method"] = False, "cycle"
+        device = Device(name, target.name, (agent.program,), options, timeout, has_status, unfences)
+        # The action `on` would reconnect a node that is still running.
+        can_reboot = device.cuts_power and kind not in fence_agents.WITHOUT_REBOOT
+        return device._replace(reboots=agent.action == "reboot" and can_reboot)
 
     def _node_setting(self, target: Target, key: str) -> str:
         """Return a setting from a node's section of the nodelist."""

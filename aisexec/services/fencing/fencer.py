@@ -16,7 +16,7 @@ from aisexec.config.types.failover_time import FENCE_DELAY_MS
 from aisexec.services.base.lease import configured_lease
 from aisexec.services.base.service import Context
 from aisexec.services.fencing.engine import FenceMonitor
-from aisexec.services.fencing.fence_agents import IS_OFF
+from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, POISON_PILL
 from aisexec.services.fencing.fence_topology import Device, Level, Target, Topology
 from aisexec.services.fencing.tasks import (
     POLL_INTERVAL,
@@ -37,6 +37,11 @@ STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""
 
 STATUS_POLL_INTERVAL: Final = 0.5
+
+POISON_PILL_TIMEOUT: Final = 600.0
+"""The seconds that a device gets at least to repeat a message. It has just answered, and a shorter timeout
+than its `msgwait` would only begin the wait again and again.
+"""
 
 LEAVE_TIMEOUT_LEASES: Final = 3
 """The number of leases within which a member that has been powered off must have left the ring."""
@@ -109,6 +114,8 @@ class Hooks(NamedTuple):
     """Called before an operation first uses a device, and after it has last used one."""
     record: Callable[[int, str, str], None]
     """Adds to the history what this node has done to another, and the details."""
+    misreports: Callable[[int, Device], bool]
+    """Says whether a device has reported a node as off while that node was running."""
 
 
 class Fence:
@@ -119,7 +126,7 @@ class Fence:
         self._context = tasks.context
         self._config = FenceConfig(tasks.context)
         self._target = target
-        self._may_run, self._on_fenced, self._on_active, self._record = hooks
+        self._may_run, self._on_fenced, self._on_active, self._record, self._misreports = hooks
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
         self.has_succeeded = False
@@ -243,15 +250,37 @@ class Fence:
 
     def _try_level(self, level: Level) -> Steps:
         for device in level:
-            # Two power supplies that are rebooted one after the other never leave the node without power.
-            action = "reboot" if device.reboots and not device.has_status and len(level) == 1 else "off"
+            action = device.fence_action(is_alone=len(level) == 1)
             # Without a term, the node may be in the ring that is forming.
-            if problem := problem_of(device, (yield from act(device, action, self._may_run))):
+            result = yield from act(device, action, self._may_run)
+            problem = problem_of(device, result)
+            if not (problem or device.has_status) and ALREADY_OFF in result.output:
+                problem = yield from self._complete_earlier_attempt(device)
+            if problem:
                 return problem
             if device.reboots and action == "off":
                 self._switched_off[device.name] = device
             if device.has_status and (problem := (yield from self._verify(device))):
                 return problem
+        switches = [one for one in level if one.cuts_power]
+        if switches and all(self._misreports(self._target.nodeid, one) for one in switches):
+            text = f"{switches[0].label} has reported the node as off while it was running"
+            return f"{text}, so its success proves nothing; check the plug or address"
+        return ""
+
+    def _complete_earlier_attempt(self, device: Device) -> Steps:
+        """Follow up an `off` that has relied on a status which is not trusted. Return the problem, if any.
+
+        Any node may have begun the earlier attempt, at any time, so nothing is known about its progress.
+        """
+        log, text = self._context.log, f"{device.label} has found an earlier attempt to fence {device.node}"
+        if device.kind in POISON_PILL:
+            log(LOG_NOTICE, f"{text}. Sending the message again, and waiting for msgwait")
+            device = device._replace(timeout=max(device.timeout, POISON_PILL_TIMEOUT))
+            return problem_of(device, (yield from act(device, "reboot", self._may_run)))
+        # Another action could power the node on, so the attempt gets all the time that it may take.
+        log(LOG_NOTICE, f"{text}, and has no status. Waiting for its timeout of {device.timeout:g} s")
+        yield Sleep(device.timeout)
         return ""
 
     def _verify(self, device: Device) -> Steps:
@@ -309,7 +338,7 @@ class Fencing:
         self.config = FenceConfig(monitor.context)
         self.tasks = monitor.tasks
         self._monitor = monitor
-        self._hooks = Hooks(may_run, on_fenced, self._on_active, record)
+        self._hooks = Hooks(may_run, on_fenced, self._on_active, record, monitor.misreports)
         self._fences: dict[int, Fence] = {}
         self._active: set[Fence] = set()
 
@@ -360,14 +389,19 @@ class Fencing:
     def ask_is_off(self, nodeid: int, name: str, on_answer: Callable[[bool], None]) -> PowerQuery | None:
         """Ask whether a node is powered off, without switching anything and without needing a term.
 
-        Return None, and never call `on_answer`, if no level consists of power switches with a status. The
-        answer is False if a device fails. It is no proof for the ledger unless the caller makes it one.
+        Return None, and never call `on_answer`, if no level is all power switches with a reliable status.
+        The answer is False if a device fails. It is no proof for the ledger unless the caller makes it one.
         """
         try:
             levels = self.config.levels(Target(nodeid, name))
         except ValueError:
             return None
-        levels = [level for level in levels if all(one.has_status and one.cuts_power for one in level)]
+
+        def can_tell(device: Device) -> bool:
+            is_doubtful = device.takes_missing_for_off or self._monitor.misreports(nodeid, device)
+            return device.has_status and device.cuts_power and not is_doubtful
+
+        levels = [level for level in levels if all(map(can_tell, level))]
         return PowerQuery(self.tasks, levels, on_answer) if levels else None
 
     def _is_fencing(self, nodeid: int) -> bool:

@@ -38,6 +38,22 @@ def test_mode_and_link_stay_and_unknown_content_is_never_overwritten(tmp_path):
         (b"\tagent: fence_apc_snmp snmp_priv_passwd=hunter2\r", 0o640),
         (b"  node: alpha community=hunter2", 0o640),
         (b"  key: hunter2", 0o640),
+        (b"fence: fence_ipmilan --password=hunter2", 0o640),
+        (b"fence: fence_ipmilan --password hunter2", 0o640),
+        (b"fence: fence_ipmilan -p hunter2", 0o640),
+        (b"fence:-phunter2", 0o640),
+        (b"fence: fence_ipmilan -vp hunter2", 0o640),
+        (b"fence: fence_ipmilan '-p' 'hunter2", 0o640),
+        (b"fence: fence_ipmilan password_script=/bin/true hexadecimal_kg=c0ffee05", 0o640),
+        (b"node: alpha --hexadecimal-kg c0ffee05", 0o640),
+        (b"node: alpha -P hunter2", 0o640),
+        (b"agent: fence_apc_snmp -c hunter2", 0o640),
+        (b"agent: fence_aws -s hunter2", 0o640),
+        (b"agent: fence_ibm_vpc --apikey hunter2", 0o640),
+        (b"agent: fence_gce proxy=http://me:hunter2@proxy", 0o640),
+        (b"# fence: fence_ipmilan -p hunter2", 0o640),
+        (b"agent = ocf:heartbeat:mysql \\\n test_passwd=hunter2", 0o640),
+        (b"fence: fence_ipmilan -P -l admin --password-script /root/password -S /root/password -P", 0o644),
         (b"fence: fence_ipmilan password_script=/root/password", 0o644),
         (b"keyfile: /etc/corosync/authkey\ntoken: 3000\n# fence: password=", 0o644),
     ],
@@ -73,6 +89,14 @@ def test_other_users_cannot_read_the_password_of_a_service(tmp_path):
     target.write_bytes(b"old")
     target.chmod(0o644)
     install(str(target), b"service db {\n    agent = ocf:heartbeat:mysql test_passwd=hunter2\n}\n", b"old")
+    assert target.stat().st_mode & 0o777 == 0o640
+
+
+def test_file_that_was_edited_in_its_place_loses_its_other_readers(tmp_path):
+    target, content = tmp_path / "corosync.conf", b"amf {\nfence: fence_ipmilan -p hunter2\n}\n"
+    target.write_bytes(content)
+    target.chmod(0o644)
+    install(str(target), content, b"old")
     assert target.stat().st_mode & 0o777 == 0o640
 
 

@@ -1,7 +1,8 @@
 """The fence devices of simulated nodes, which can be made slow, failing or untruthful.
 
 An agent is a power switch, unless it is fence_kdump or unfences. With the option `supply`, it switches one of
-a node's two power supplies.
+a node's two power supplies. With the option `msgwait`, it leaves a message as fence_sbd does, which takes
+effect after that many seconds.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 from aisexec.config.types.cluster import Node as Named
 from aisexec.services.base.programs import Command
 from aisexec.services.fencing.device_tests import TEST_COMPONENT
-from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON, UNFENCING, read_agent
+from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, IS_ON, UNFENCING, read_agent
 from aisexec_tools.sim.cluster.machine import host_name
 
 HANGS: Final = float("inf")
@@ -73,11 +74,25 @@ class FenceDevices:
         """The nodes that are writing a crash dump, and so answer fence_kdump."""
         self.registered: set[int] = set()
         """The nodes that may write to the shared disk."""
+        self.missing: set[str] = set()
+        """The values of the option `ip` whose devices do not find the node, and report it as off."""
+        self.messages: set[int] = set()
+        """The nodes for which a message has been left."""
         self._supplies_off: dict[int, set[str]] = {}
 
     def nodeid_of(self, name: str) -> int:
         """Return the id of the named node, or 0."""
         return self._names.get(name, 0)
+
+    def begin(self, command: Command) -> tuple[float, str]:
+        """Return the seconds that a command takes, and its output if it succeeds without doing anything."""
+        _, name, action, options = Action.of(command)
+        if "msgwait" not in options or action not in ("off", "reboot"):
+            return self.delay, ""
+        if self.nodeid_of(name) in self.messages and (action, options.get("method")) != ("reboot", "cycle"):
+            return self.delay, ALREADY_OFF
+        self.messages.add(self.nodeid_of(name))
+        return float(options["msgwait"]), ""
 
     def switch(self, command: Command, caller: int = 0) -> int:
         """Perform a fence command for the node `caller`, and return its exit status."""
@@ -87,6 +102,12 @@ class FenceDevices:
             return FAILED
         if action == "monitor":
             return 0
+        if options.get("ip") in self.missing:
+            return IS_OFF if action == "status" else 0
+        if agent == "fence_rcd_serial" and action != "reboot":
+            return FAILED
+        if action == "status" and nodeid in self.messages:
+            return IS_OFF
         if agent == "fence_kdump":
             return 0 if action == "off" and nodeid in self.dumping else FAILED
         if agent in UNFENCING:

@@ -447,22 +447,24 @@ class SimulatedPrograms:
 
     def _fence(self, number: int, component: str, command: Command, timeout: float) -> None:
         fence_devices, incarnation = self._node.world.fence_devices, self._owner
-        late = fence_devices.delay >= timeout
+        seconds, output = fence_devices.begin(command)
+        late = seconds >= timeout
         self._fence_commands[number] = component
 
         def switch() -> None:
             is_killed = self._fence_commands.pop(number, None) is None
             if is_killed or incarnation is None or self._owner != incarnation:
                 return
-            status = KILLED if late else fence_devices.switch(command, self._node.incarnation[0])
+            caller = self._node.incarnation[0]
+            status = KILLED if late else 0 if output else fence_devices.switch(command, caller)
             agent, name, action, _ = Action.of(command)
             if agent in UNFENCING and action != "status" and status == 0:
                 nodeid = fence_devices.nodeid_of(name)
                 if (nodeid in fence_devices.registered) is (action == "on"):  # the device may lie
                     self._record(f"disk {action}", str(nodeid))
-            self._emit(Ran(number, status, late, ""))
+            self._emit(Ran(number, status, late, output))
 
-        self._node.world.later(min(fence_devices.delay, timeout), switch)
+        self._node.world.later(min(seconds, timeout), switch)
 
     def start(self, number: int, component: str, command: Command) -> None:
         def start() -> None:

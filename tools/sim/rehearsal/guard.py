@@ -292,7 +292,8 @@ class RehearsedPrograms(SimulatedPrograms):
     # Fencing.
 
     def _switch(self, number: int, component: str, command: Command, timeout: float) -> None:
-        agent, target, action, options = Action.of(command)
+        agent, _, action, options = Action.of(command)
+        target = component.partition("=")[2]  # the user's `nodename` may be an address
         stage, here, devices = self._stage, self._machine.nodeid, self._machine.world.fence_devices
         is_own = component.startswith("unfence=")
         seconds = FENCE_TIME if action in ("off", "reboot") else CHECK_TIME
