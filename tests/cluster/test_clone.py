@@ -24,7 +24,11 @@ s.sendto(b"", (sys.argv[1], 9))
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize(("transport", "is_sealed"), [("knet", True), ("udpu", True), ("udpu", False)])
-def test_log_names_a_clone(new_cluster: NewCluster, tmp_path: Path, transport: str, is_sealed: bool) -> None:
+def test_log_names_a_clone(
+    new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, transport: str, is_sealed: bool
+) -> None:
+    if not Path("/proc/self/ns/time").exists():
+        pytest.skip("needs time namespaces (Linux 5.6), to give the clone another uptime")
     totem = {"token": 1000, **(encryption(tmp_path / "key") if is_sealed else {})}
     cluster = new_cluster("aa", Settings(transport=transport, totem=totem))
     original, other = cluster[1], cluster[2]
@@ -34,11 +38,15 @@ def test_log_names_a_clone(new_cluster: NewCluster, tmp_path: Path, transport: s
     host.ip("address", "add", f"{original.host.address}/24", "dev", "eth0")
     addresses = {node.nodeid: node.host.address for node in (original, other)}
     clone = AisexecNode(1, host, tmp_path / "clone", cluster.settings, addresses)
+    command = ["unshare", "--time", "--monotonic=1000", *clone.command()]
+    monkeypatch.setattr(clone, "command", lambda: command)
     try:
         mac = json.loads(clone.run(["ip", "-json", "link", "show", "eth0"]))[0]["address"]
         clone.start()
         original.log.wait_for(f"Duplicate address: the machine with MAC address {mac} on eth0", START_TIMEOUT)
-        if is_sealed and transport == "udpu":
+        if transport == "knet":
+            other.log.wait_for("two machines send as node 1", START_TIMEOUT)
+        elif is_sealed:
             other.log.wait_for("two daemons run with the same nodeid", START_TIMEOUT)
     finally:
         clone.close()

@@ -12,6 +12,7 @@ from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.cluster.history import Called, Notified
+from aisexec_tools.sim.services.amf.program import AmfProgram
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 
@@ -51,6 +52,13 @@ def scores(cluster):
         for one in cluster.history.records
         if isinstance(one, Called) and one.request == "amf.score"
     }
+
+
+def set_score(cluster, node, score):
+    name, value, layout = b"master-db.pgsql", score.encode(), amf.AMF_ATTRIBUTE_REQUEST
+    size = layout.size + len(name) + len(value)
+    head = amf.AmfRequest.ATTRIBUTE, size, amf.AttributeOperation.WRITE, amf.Scope.NODE, len(name), len(value)
+    cluster.ask(layout.pack(layout.cls(*head, pack_name(b""))) + name + value, node)
 
 
 @pytest.fixture
@@ -217,16 +225,26 @@ def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expecte
     cluster.pass_time(1)
     cluster.node(primary).end("lost")
     cluster.pass_time(4)
-    name, value, layout = b"master-db.pgsql", score.encode(), amf.AMF_ATTRIBUTE_REQUEST
-    size = layout.size + len(name) + len(value)
-    head = amf.AmfRequest.ATTRIBUTE, size, amf.AttributeOperation.WRITE, amf.Scope.NODE, len(name), len(value)
-    cluster.ask(layout.pack(layout.cls(*head, pack_name(b""))) + name + value, other)
+    set_score(cluster, other, score)
     cluster.pass_time(30)
     assert cluster.fence_devices.switched == [(primary, "off")]
     assert promoted(cluster) == [other] * expected
 
 
 @pytest.mark.tier("all")
+@pytest.mark.parametrize("first", ["alpha", "beta"])
+def test_first_promotion_waits_only_for_a_score(first, monkeypatch):
+    """DRBD's agent sets no score until a monitor finds the peer connected."""
+    monkeypatch.setattr(AmfProgram, "want_score", lambda self: None)
+    cluster = Failover(DB, 2, FENCE, quorum=TWO).start()
+    assert cluster.wait(lambda: len(cluster.running("db", "pgsql")) == 2, 20)
+    cluster.pass_time(2)
+    assert not promoted(cluster)
+    set_score(cluster, first, "10000")
+    cluster.pass_time(1)
+    assert promoted(cluster) == [first]
+
+
 def test_restarted_replica_is_not_promoted_while_its_only_peer_is_unreachable():
     cluster = Failover(DB, 2, quorum=replace(TWO, wait_for_all=False)).start()
     assert cluster.wait(lambda: promoted(cluster), 20)
