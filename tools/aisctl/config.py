@@ -32,7 +32,8 @@ allow_missing_option = click.option(
 
 def name_of(path: str, text: str) -> str:
     """Return whether a file is a corosync.conf or an amf.conf, whatever it is called."""
-    if re.search(r"^\W*(totem|nodelist)[ \t:]*\{", text, re.M) or os.path.basename(path) == COROSYNC_CONF:
+    has_section = re.search(r"^[^\w#\n]*(totem|nodelist)[ \t:]*\{", text, re.M)  # but not in a comment
+    if has_section or os.path.basename(path) == COROSYNC_CONF:
         return COROSYNC_CONF
     return AMF_CONF
 

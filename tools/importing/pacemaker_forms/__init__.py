@@ -29,6 +29,11 @@ _PCS: Final = re.compile(
     re.M,
 )
 _CRMSH: Final = re.compile(r"\b(?:primitive|group|ms|clone|property|node|rsc_defaults)[^\S\n]+\S|\bxml <")
+_COMMENT: Final = re.compile(r"^[^\S\n]*#.*", re.M)
+_PCS_COMMAND: Final = re.compile(
+    r"(?:^|[\s/])pcs[^\S\n]+(?:-f|--\w|(?:resource|stonith|constraint|property|cluster)\b)", re.M
+)
+_CRMSH_RESOURCE: Final = re.compile(r"^[^\S\n]*(?:(?:sudo )?crm configure )?primitive[^\S\n]", re.M)
 
 
 def is_xml(text: str) -> bool:
@@ -44,7 +49,14 @@ def read(text: str, file: str) -> Element:
         return read_cib(text, file)
     if _PCS.search(text):
         return read_pcs(text, file)
-    if _CRMSH.search(text):
+    statements = _COMMENT.sub("", text)
+    if (command := _PCS_COMMAND.search(statements)) and not _CRMSH_RESOURCE.search(statements):
+        raise UnreadableError(
+            statements.count("\n", 0, command.end()) + 1,
+            "this is a script of pcs commands, which the import does not run",
+            "import the configuration that it has created: pcs cluster cib > cib.xml",
+        )
+    if _CRMSH.search(statements):
         return read_crmsh(text, file)
     raise UnreadableError(
         0, "this is not a Pacemaker or keepalived configuration",
