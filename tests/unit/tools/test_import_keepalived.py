@@ -534,3 +534,28 @@ def test_invalid_name_is_replaced_and_notify_still_gets_it():
     hook = [*command(result, "service web-front-1", "on_change"), "INSTANCE", "web-front-1", "FAULT", "100"]
     assert subprocess.check_output(hook, text=True) == "INSTANCE web, front=1 FAULT 100\n"
     assert "is named web-front-1" in report(result)
+
+
+@pytest.mark.parametrize("interpreter", ["", "/bin/sh "])
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("pidof nginx || systemctl stop keepalived.service", True),
+        ("/etc/init.d/keepalived stop", True),
+        ("killall -9 keepalived", True),
+        ("kill $(cat /run/keepalived.pid)", True),
+        ("exit 1 # systemctl stop keepalived", False),
+        ("killall -0 keepalived", False),
+        ("systemctl restart nginx; logger keepalived", False),
+    ],
+)
+def test_script_that_stops_keepalived_is_reported(interpreter, line, warns, tmp_path):
+    (tmp_path / "check").write_text(f"#!/bin/sh\n{line}\n")
+    result = imported(tracking(f'script "{interpreter}{tmp_path}/check"'))
+    assert (f"line 2 of {tmp_path}/check stops keepalived" in report(result)) == warns
+
+
+def test_script_that_cannot_be_read_gets_a_note(tmp_path):
+    os.mkfifo(tmp_path / "check")
+    result = imported(tracking(f"script {tmp_path}/check"))
+    assert "A tracked script must fail by its exit status" in result.amf

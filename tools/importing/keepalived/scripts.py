@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import pwd
 import re
+from contextlib import suppress
 from typing import Final
 
 from aisexec_tools.importing.keepalived.statements import Statement
@@ -11,6 +13,13 @@ from aisexec_tools.importing.keepalived.statements import Statement
 DEFAULT_USER: Final = "keepalived_script"
 """keepalived runs scripts as this user if it exists and the file names no other."""
 
+SCRIPT_SIZE_MAX: Final = 1 << 16
+"""How many bytes of a tracked script are searched for a command that stops keepalived."""
+
+_STOPS_KEEPALIVED: Final = re.compile(
+    r"\bkeepalived(?:\.service)?[\"']?\s+(?:stop|restart)\b"
+    r"|\b(?:stop|restart|disable\s+--now|p?kill|killall)\s(?!\s*-0\b)[^;&|]{0,200}\bkeepalived\b"
+)
 _PART: Final = re.compile(r"""\\(x[0-9a-fA-F]+|c.|[0-7]{1,3}|.)|([^\\])|\\""", re.S)
 _SHELL_SYNTAX: Final = re.compile(r"\|\|?|&&?|;|[12&]?>>?(&[12]|/\S*)?|<(/\S*)?")
 _SHELL_WORDS: Final = ("if", "[[", "!", "exit")
@@ -72,6 +81,31 @@ def command_of(statement: Statement, most: int) -> tuple[list[str], list[str]]:
     else:
         return command, others
     return [], []
+
+
+def warn_if_it_stops_keepalived(statement: Statement, command: list[str]) -> None:
+    """Report a tracked script that causes a failover by stopping keepalived, and not by its exit status."""
+    places = {"the command": " ".join(command)}
+    for path in command[:2]:  # the script itself, or an interpreter and its script
+        lines = enumerate(_script_text(path).split("\n"), start=1)
+        places |= {f"line {number} of {path}": line for number, line in lines}
+    for place, line in places.items():
+        if _STOPS_KEEPALIVED.search(re.sub(r"(^|\s)#.*", "", line)):
+            statement.differ(
+                f"{place} stops keepalived, which no longer moves the address; make the script exit with"
+                " status 1 instead"
+            )
+            return
+
+
+def _script_text(path: str) -> str:
+    """Return the start of a text file, or "" for any other. Reading a pipe or a file in /proc could block."""
+    with suppress(OSError):
+        if os.path.isabs(path) and os.path.isfile(path) and os.path.getsize(path):
+            with open(path, "rb") as file:
+                data = file.read(SCRIPT_SIZE_MAX)
+            return "" if b"\0" in data else data.decode(errors="replace")
+    return ""
 
 
 class Users:

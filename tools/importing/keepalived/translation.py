@@ -20,6 +20,8 @@ INSTANCES_MAX: Final = 1000
 NOTES: Final = (
     "aisexec needs quorum: two nodes fail over only with a fence device or a third vote.",
     "A service moves after the lease, and not after three missed advertisements.",
+    "A tracked script must fail by its exit status, because stopping keepalived moves nothing. The import"
+    " looks for that only in scripts that it can read on this machine.",
 )
 
 _MAY_VARY: Final = ("state", "priority")
