@@ -180,6 +180,8 @@ class Result:
     """The names of the nodes, if the input has them."""
     fence_delay: float | None = None
     """The seconds of `fence_delay`, or None if there is no fence device."""
+    watchdog_timeout: int = 0
+    """The seconds of `watchdog_timeout`, or 0 without self-fencing."""
     failover: tuple[str, ...] = ()
     """The lines of the report that say how long a failover takes."""
 

@@ -8,7 +8,7 @@ from aisexec.config.failover_report import Describe, takeover_lines
 from aisexec.config.live_totem import live_totem
 from aisexec.config.problems import Problems
 from aisexec.config.types.agent_metadata import STOP_TIMEOUT
-from aisexec.config.types.failover_time import Loss
+from aisexec.config.types.failover_time import RESET_FACTOR, Loss
 from aisexec.config.types.stop_time import agents_of
 from aisexec_tools.importing.accounting import Result
 from aisexec_tools.importing.translation.draft import ANY_NODES, build
@@ -26,7 +26,10 @@ def failover_lines(result: Result, describe: Describe) -> tuple[str, ...]:
     totem = live_totem({}, count).settings
     assert totem is not None
     loss, setup = Loss(totem.token, totem.consensus, totem.hold, count - 1), f"{count} nodes"
-    if result.fence_delay is not None:
+    if result.watchdog_timeout:
+        loss = loss._replace(reset_time=RESET_FACTOR * result.watchdog_timeout)
+        setup += ", a watchdog"
+    if result.fence_delay is not None and not result.watchdog_timeout:
         loss = loss._replace(fence_delay=result.fence_delay if count == 2 else 0.0, awaits_lease=False)
         setup += ", a fence that cuts power"
     elif count == 2:
@@ -35,7 +38,7 @@ def failover_lines(result: Result, describe: Describe) -> tuple[str, ...]:
     lines = [f"Failover with {setup} and the default timeouts:"]
     lines += (f"  {line}" for line in takeover_lines(loss, cluster, describe))
     agents = (one for unit in cluster.units for one in agents_of(unit))
-    if loss.awaits_lease and not all(one.times.terminate for one in agents):
+    if loss.awaits_lease and not loss.reset_time and not all(one.times.terminate for one in agents):
         lines += (
             f"  An agent without a 'stop' line has its metadata's timeout, or {STOP_TIMEOUT:g} s if it is not"
             " installed here.",

@@ -196,9 +196,9 @@ FENCE = "primitive f stonith:fence_dummy params pcmk_host_list=alpha"
         f"{FENCE}\nfencing_topology beta: f",
         "primitive f stonith:fence_ipmilan params ip=192.0.2.101",
         "primitive f stonith:external/ssh params hostlist=alpha",
-        "property stonith-watchdog-timeout=10",
+        "property stonith-watchdog-timeout=soon",
         "property maintenance-mode=true",
-        "property placement-strategy=balanced",
+        "property placement-strategy=balanced\nrsc_template t systemd:t utilization cpu=2",
         "locaton l a -inf: alpha",
     ],
 )

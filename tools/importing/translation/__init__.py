@@ -17,7 +17,7 @@ from aisexec_tools.importing.translation.draft import comment
 from aisexec_tools.importing.translation.fencing import Fencing
 from aisexec_tools.importing.translation.locations import Locations
 from aisexec_tools.importing.translation.relations import Relations
-from aisexec_tools.importing.translation.resources import Kind, Resources
+from aisexec_tools.importing.translation.resources import Resources
 
 REMARKS_MAX: Final = 200
 """The most findings that the comment at the top of amf.conf lists."""
@@ -53,7 +53,8 @@ def translate_cib(root: Element, file: str) -> Result:
     relations = Relations(cluster, constraints)
     Locations(cluster, resources, constraints, relations)
     relations.mark_optional()
-    fencing = Fencing(cluster, [one for one in resources.all if one.kind is Kind.FENCE_DEVICE])
+    relations.count_copies()
+    fencing = Fencing(cluster, resources.all)
     add_alerts(cluster)
     body = cluster.draft.finish()
     findings = sorted(account(root), key=lambda one: one.line)
@@ -67,6 +68,7 @@ def translate_cib(root: Element, file: str) -> Result:
         {primitive.name: block.name for one in resources.all for primitive, block in one.services.items()},
         tuple(cluster.nodes),
         fencing.delay,
+        fencing.watchdog_timeout,
     )
 
 

@@ -54,7 +54,6 @@ PROPERTIES: Final[Mapping[str, Option]] = {
     "start-failure-is-fatal": Option((), _DIFFERENT, "a failed start is retried, and then the service moves"),
     "maintenance-mode": Option(("false",), _LOST, _UNMANAGED),
     "is-managed-default": Option(("true",), _LOST, _UNMANAGED),
-    "placement-strategy": Option(("default",), _LOST, "aisexec does not place services by utilization"),
     "node-health-strategy": Option(("none",), _LOST, "write a node_check for each health attribute"),
     "shutdown-lock": Option(("false",), _LOST, "services always move when their node shuts down"),
     "enable-startup-probes": Option(("true",), _DIFFERENT, "aisexec always looks for running resources"),
@@ -68,9 +67,6 @@ PROPERTIES: Final[Mapping[str, Option]] = {
     "concurrent-fencing": Option(("true",), _DIFFERENT, "several lost nodes may be fenced at once"),
     "stonith-max-attempts": Option((), _DIFFERENT, "fencing is retried until it succeeds"),
     "fence-reaction": Option((), _DIFFERENT, "a node that is cut off from storage stops its services"),
-    "stonith-watchdog-timeout": Option(
-        ("0",), _LOST, "set up self_fence and a watchdog in corosync.conf; see stopping.md"
-    ),
 }  # fmt: skip
 
 RENAMED: Final = {
@@ -82,6 +78,12 @@ RENAMED: Final = {
     "stop-removed-resources": "stop-orphan-resources",
 }
 """The earlier name of each property that Pacemaker 3 has renamed. The import uses the earlier names."""
+
+OLD_DEFAULTS: Final = {
+    "rsc_defaults": {"default-resource-stickiness": "resource-stickiness"},
+    "op_defaults": {"default-action-timeout": "timeout"},
+}
+"""The properties that Pacemaker 1 uses where a section of defaults has no value."""
 
 
 class Cluster:
@@ -95,6 +97,8 @@ class Cluster:
         """The permanent attributes of each cluster node."""
         self.node_ids: dict[str, str] = {}
         self.standby: set[str] = set()
+        self.stop_policies: list[Settings] = []
+        """The settings of each stop operation. aisexec has one `on-fail` for all of them."""
         common = list(self._read_container(root))
         for section in self.sections("nodes"):
             for node in section.all("node"):
@@ -119,9 +123,8 @@ class Cluster:
 
     def defaults(self, section: str, subject: Mapping[str, Element]) -> Settings:
         """Return the resource or operation defaults that apply to a subject."""
-        return sum(
-            (self.sets.read(one, "meta_attributes", subject) for one in self.sections(section)), Settings()
-        )
+        found = (self.sets.read(one, "meta_attributes", subject) for one in self.sections(section))
+        return sum(found, Settings()) + self.properties.selected(OLD_DEFAULTS[section])
 
     def _read_container(self, container: Element) -> Iterator[Element]:
         """Index a container's sections, and yield the unknown elements."""
@@ -172,6 +175,16 @@ class Cluster:
         found = found.renamed(RENAMED)
         found.ignore(INTERNAL, "it tunes Pacemaker's own daemons")
         found.judge(PROPERTIES)
+        for name in (name for names in OLD_DEFAULTS.values() for name in names):
+            found.ignore([name], "it applies to no service")
+            if not found.peek("dc-version").startswith("1."):
+                found.differ(name, "it counts as a default, as in Pacemaker 1; later releases ignore it")
+        if found.take("placement-strategy", "default") != "default":
+            needs = (one for section in self.sections("resources") for one in section.find("utilization"))
+            if any(one.children or "id-ref" in one.attributes for one in needs):
+                found.refuse("placement-strategy", "aisexec does not place services by utilization")
+            else:
+                found.differ("placement-strategy", "no resource needs capacity, and 'nodes' decides a tie")
         # Agents keep their state in sets of their own. That is reported, but holds no service back.
         for one in (child for section in sections for child in section.children):
             if one.tag != "cluster_property_set" or not _is_agent_state(one):
@@ -181,7 +194,9 @@ class Cluster:
 
 def _is_agent_state(properties: Element) -> bool:
     """Return True for a named set other than Pacemaker's own, in which no pair is a cluster property."""
-    prefixes = (*PROPERTIES, "stonith-", "fencing-", "symmetric-", "default-", "stop-", "priority-")
+    prefixes = (
+        *PROPERTIES, "stonith-", "fencing-", "symmetric-", "default-", "stop-", "priority-", "placement-",
+    )  # fmt: skip
     return properties.get("id") not in ("", "cib-bootstrap-options") and all(
         pair.tag == "nvpair" and "name" in pair.attributes and not pair.get("name").startswith(prefixes)
         for pair in properties.children

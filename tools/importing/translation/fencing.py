@@ -1,4 +1,4 @@
-"""Convert fence devices and the fencing topology to sections of corosync.conf."""
+"""Convert fence devices, the fencing topology and watchdog fencing to sections of corosync.conf."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 
 from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
 from aisexec.config.limits import LINE_LENGTH_MAX
-from aisexec.config.types.failover_time import FENCE_DELAY_MS
-from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec.config.types.failover_time import FENCE_DELAY_MS, RESET_FACTOR
+from aisexec.services.fencing.fence_agents import FABRIC, HEURISTICS, SECRET_OPTION, UNFENCING
 from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
 from aisexec_tools.importing.accounting import Element, Outcome
-from aisexec_tools.importing.translation import values
+from aisexec_tools.importing.translation import glue, values
 from aisexec_tools.importing.translation.cluster import Cluster
-from aisexec_tools.importing.translation.resources import META, Resource
+from aisexec_tools.importing.translation.resources import META, Kind, Resource
 from aisexec_tools.importing.translation.settings import Option, Settings, claim, parsed, refuse_all
 from aisexec_tools.importing.translation.steps import OPERATION_KEYS, Primitive, operation_settings
 
@@ -44,6 +44,15 @@ PARAMETERS: Final[Mapping[str, Option]] = {
 }
 TIMEOUTS: Final = ("pcmk_off_timeout", "pcmk_reboot_timeout", "pcmk_on_timeout", "pcmk_status_timeout")
 
+DEFAULT_TIMEOUT_MS: Final = 60_000
+"""The default of both `stonith-timeout` and `fence_timeout`."""
+
+WATCHDOG_TIMEOUTS: Final = (2, 6, 120)
+"""The lowest, the default and the highest `watchdog_timeout`, in seconds."""
+
+UNKNOWN_DISKS: Final = "SBD_DEVICE"
+"""Stands for sbd's disks if neither the input nor this machine names them. Fencing fails with it."""
+
 Levels = list[list[str]]
 
 
@@ -58,6 +67,10 @@ class Device:
     """The options for each node that the device can fence. Without any, it can fence all nodes."""
     timeout: int
     unfences: bool
+
+    @property
+    def cuts_power(self) -> bool:
+        return not self.unfences and self.agent not in UNFENCING | FABRIC | HEURISTICS
 
     def lines(self, *, hides_secrets: bool) -> Iterator[str]:
         def words(first: str, options: Mapping[str, str]) -> str:
@@ -80,21 +93,35 @@ class Fencing:
         self._cluster = cluster
         self._devices: dict[str, Device] = {}
         self._levels: dict[str, Levels] = {}
+        self._blocks_failed_stops = False
+        self.watchdog_timeout = 0
+        """The seconds of `watchdog_timeout`, or 0 without self-fencing."""
         properties = cluster.properties
         self._timeout = properties.parsed("stonith-timeout", values.milliseconds, 0)
         self._reboots = properties.parsed("stonith-action", _REBOOTS.get, otherwise=True)
         self._delays = [self._delay(properties, "priority-fencing-delay")]
-        topology = cluster.sections("fencing-topology")
-        if not cluster.has_fencing:
-            for element in (*topology, *(one for resource in resources for one in resource.inputs)):
+        devices = [one for one in resources if one.kind is Kind.FENCE_DEVICE]
+        if cluster.has_fencing:
+            self._read_devices(devices)
+        else:
+            properties.ignore(["stonith-watchdog-timeout"], "fencing is disabled")
+            inputs = (one for resource in devices for one in resource.inputs)
+            for element in (*cluster.sections("fencing-topology"), *inputs):
                 refuse_all(element, "fencing is disabled (stonith-enabled=false), so it is left out")
-            return
+        self._read_stop_policies()
+        self._check_dlm(resources)
+
+    def _read_devices(self, resources: Sequence[Resource]) -> None:
+        cluster = self._cluster
         for resource in resources:
             cluster.draft.inputs += resource.inputs
             for primitive in resource.primitives:
                 self._read_device(primitive)
-        cluster.draft.inputs += topology
+        cluster.draft.inputs += cluster.sections("fencing-topology")
         self._read_topology()
+        self._read_watchdog()
+        if self.watchdog_timeout:
+            return
         if not resources:
             cluster.root.differ(
                 "fencing is enabled but there is no fence device, so Pacemaker starts nothing;"
@@ -102,6 +129,55 @@ class Fencing:
             )
         elif lacking := [node for node in cluster.nodes if not self._able(node)]:
             resources[0].element.differ(f"no device can fence {' '.join(lacking)}; add one")
+
+    def _read_watchdog(self) -> None:
+        properties, name = self._cluster.properties, "stonith-watchdog-timeout"
+        wait = properties.parsed(name, lambda text: values.milliseconds(text.removeprefix("-")), 0)
+        if not wait:
+            return
+        if any(one.agent == "fence_sbd" for one in self._devices.values()):
+            properties.differ(name, "sbd keeps the watchdog, and a failover always waits for fence_sbd")
+        elif self._devices and len(self._cluster.nodes) == 2:
+            properties.differ(
+                name, "a failover always waits for a fence device; with a quorum device, add self_fence"
+            )
+        else:
+            lowest, usual, highest = WATCHDOG_TIMEOUTS
+            # A negative value stands for a time that only sbd's own configuration has.
+            seconds = usual if properties.peek(name).startswith("-") else wait // 1000 // RESET_FACTOR
+            self.watchdog_timeout = max(lowest, min(highest, seconds))
+            properties.differ(
+                name,
+                "self_fence replaces sbd, so disable sbd and check watchdog_device; it needs three nodes or a"
+                " quorum device",
+            )
+
+    def _read_stop_policies(self) -> None:
+        stops, has_fencing = self._cluster.stop_policies, self._cluster.has_fencing
+        usual = "fence" if has_fencing else "block"
+        policies = [one.take("on-fail", usual).lower() for one in stops]
+        self._blocks_failed_stops = has_fencing and set(policies) == {"block"}
+        for settings, policy in zip(stops, policies, strict=True):
+            if self._blocks_failed_stops:
+                settings.differ("on-fail", "'fence_failed_stop: no' applies to all, and the stop is retried")
+            elif policy != usual and has_fencing:
+                settings.refuse("on-fail", "a failed stop fences the node, unless every stop says block")
+            elif policy != usual:
+                settings.refuse("on-fail", "without fencing, a failed stop is retried")
+
+    def _check_dlm(self, resources: Sequence[Resource]) -> None:
+        """Refuse DLM where the daemon would. The draft's own check does not see corosync.conf."""
+        found = [(resource, one) for resource in resources for one in resource.primitives if one.is_dlm]
+        nodes = list(self._cluster.nodes) or [""]  # An unknown node has the devices that fence all nodes.
+        for resource, primitive in found:
+            if len(found) > 1 or resource.is_promotable:
+                primitive.element.refuse("DLM must be in one service, and not in one with replicas")
+            elif not all(map(self._is_powered_off, nodes)):
+                primitive.element.refuse("DLM needs a power switch in every fence level of every node")
+
+    def _is_powered_off(self, node: str) -> bool:
+        levels = self._levels.get(node) or [[name] for name in self._able(node)]
+        return bool(levels) and all(any(self._devices[name].cuts_power for name in one) for one in levels)
 
     def _able(self, node: str) -> list[str]:
         return [name for name, one in self._devices.items() if not one.nodes or node in one.nodes]
@@ -143,32 +219,32 @@ class Fencing:
         for one in (meta, given):
             one.parsed("provides", {"unfencing": True}.get, otherwise=False)
         own = ("action", "delay", "provides")
-        options = given.assignable(
-            [name for name in given if not name.startswith("pcmk_") and name not in own]
+        plugin = glue.replace_plugin(primitive)
+        agent, options, hosts = plugin or (
+            primitive.type,
+            given.assignable([name for name in given if not name.startswith("pcmk_") and name not in own]),
+            (),
         )
         timeouts = {name: given.parsed(name, values.milliseconds, 0) for name in TIMEOUTS}
         # The timeout of an action that does not fence must not shorten the one for fencing.
-        usual = (
-            0 if timeouts["pcmk_off_timeout"] or timeouts["pcmk_reboot_timeout"] else self._timeout or 60_000
-        )
+        has_own = timeouts["pcmk_off_timeout"] or timeouts["pcmk_reboot_timeout"]
+        usual = 0 if has_own else self._timeout or DEFAULT_TIMEOUT_MS
         timeout = max(timeouts.values())
         for name in (name for name, one in timeouts.items() if 0 < one < max(timeout, usual)):
             given.differ(name, "all actions of a device share the longest timeout")
-        if reboots and not unfences:
+        targets = self._targets(primitive, agent, hosts)
+        if agent == "fence_sbd":
+            self._complete_sbd(primitive, options, max(timeout, usual))
+        is_command = plugin is not None and agent == glue.STONITH
+        if is_command:
+            agent += f" -t {primitive.type} -T {'reset' if reboots else 'off'}"
+        elif reboots and not unfences:
             options["action"] = "reboot"
-        device = Device(
-            primitive.name,
-            primitive.type,
-            options,
-            self._targets(primitive),
-            timeout if timeout > usual else 0,
-            unfences,
-        )
-        if not re.fullmatch(r"fence_\w+", device.agent, re.ASCII) or device.agent in (
-            "fence_legacy",
-            "fence_watchdog",
-        ):
-            element.refuse("aisexec runs only the agents of fence-agents")
+        device = Device(primitive.name, agent, options, targets, timeout if timeout > usual else 0, unfences)
+        if not plugin and not re.fullmatch(r"fence_(?!legacy$|watchdog$)\w+", agent, re.ASCII):
+            element.refuse("the import knows no replacement; choose an agent of fence-agents")
+        elif is_command and (unfences or any(targets.values())):
+            element.refuse("the plugin gets only the node's name, so it cannot map names or unfence")
         elif not re.fullmatch(r"[\w.-]+", device.name, re.ASCII) or device.name == DEFAULT_DEVICE:
             element.refuse("this is not a valid name for a fence device")
         elif not all(map(_fits, device.lines(hides_secrets=False))):
@@ -178,7 +254,26 @@ class Fencing:
         else:
             self._devices[device.name] = device
 
-    def _targets(self, primitive: Primitive) -> dict[str, dict[str, str]]:
+    def _complete_sbd(self, primitive: Primitive, options: dict[str, str], timeout: int) -> None:
+        """Add what fence_sbd gets from Pacemaker's environment, or the plugin from sbd's configuration."""
+        primitive.element.differ("keep sbd running on all nodes, with SBD_PACEMAKER=no")
+        if primitive.type != "fence_sbd":
+            # The plugin waits as long as it may. The agent would give up after 30 s, even within msgwait.
+            options["power_timeout"] = str(max(1, timeout // 1000))
+        if "devices" in options:
+            return
+        options["devices"] = glue.sbd_devices() or UNKNOWN_DISKS
+        if options["devices"] != UNKNOWN_DISKS:
+            primitive.element.differ("the disks are those of sbd's configuration on this machine")
+        else:
+            # No service is commented out: fencing fails until then, so none can run twice.
+            self._cluster.root.refuse(
+                f"the input does not name sbd's disks; replace {UNKNOWN_DISKS} in the fence settings with"
+                " them, or import on a cluster node; until then nothing fails over"
+            )
+
+    def _targets(self, primitive: Primitive, agent: str, hosts: Sequence[str]) -> dict[str, dict[str, str]]:
+        """Return the options for each node. `hosts` are the nodes that a plugin itself would list."""
         given = primitive.parameters
         argument = given.take("pcmk_host_argument", "plug")
         listed = re.findall(r"[^\s,;]+", given.take("pcmk_host_list"))
@@ -192,7 +287,13 @@ class Fencing:
             given.differ("pcmk_host_check", "the device fences exactly the listed nodes")
         is_fixed = "plug" in given or "port" in given
         if not listed and not plugs:
-            if is_fixed or argument not in ("plug", "port") or ONE_MACHINE.fullmatch(primitive.type):
+            by_lower_case = {node.lower(): node for node in self._cluster.nodes}
+            if hosts:
+                listed = [by_lower_case.get(one.lower(), one) for one in hosts]
+            elif (fixed := given.peek("plug") or given.peek("port")) in self._cluster.nodes:
+                listed = [fixed]
+                primitive.element.differ(f"the device fences only {fixed}, which is the name of its plug")
+            elif is_fixed or argument not in ("plug", "port") or ONE_MACHINE.fullmatch(agent):
                 primitive.element.refuse("the input does not say which node it fences; set pcmk_host_list")
             else:
                 primitive.element.differ("aisexec does not ask the device for its nodes, and uses it for all")
@@ -253,10 +354,15 @@ class Fencing:
         return (longest if longest >= SHORTEST_FENCE_MS else FENCE_DELAY_MS) / 1000 if self._devices else None
 
     def text(self, *, hides_secrets: bool = False) -> str:
-        """Return the sections for corosync.conf, or "" if there is no device."""
-        if not self._devices:
+        """Return the sections for corosync.conf, or "" if there is no device and no watchdog."""
+        if not self._devices and not self.watchdog_timeout:
             return ""
         lines = ["amf {"]
+        if self.watchdog_timeout:
+            watchdog = ("watchdog_device: /dev/watchdog", f"watchdog_timeout: {self.watchdog_timeout}")
+            lines = ["resources {", *(f"    {line}" for line in watchdog), "}", *lines, "    self_fence: yes"]
+        if self._blocks_failed_stops:
+            lines.append("    fence_failed_stop: no")
         if self._timeout:
             lines.append(f"    fence_timeout: {values.duration(self._timeout)}")
         if max(self._delays) >= SHORTEST_FENCE_MS:

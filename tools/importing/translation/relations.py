@@ -8,6 +8,7 @@ from typing import Final
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster
 from aisexec_tools.importing.translation.constraints import Colocation, Constraints, End, Order
+from aisexec_tools.importing.translation.draft import Block
 from aisexec_tools.importing.translation.resources import Kind, Reference, Resource
 from aisexec_tools.importing.translation.settings import parsed
 
@@ -47,6 +48,28 @@ class Relations:
                 resource.head.lines.append(("optional", "yes"))
             elif False in found:
                 resource.element.differ("it can move every service that it runs with, whatever the influence")
+
+    def count_copies(self) -> None:
+        """Write a number for `copies = all` beside several primaries, because amf.conf rejects `all` there.
+
+        The meaning stays the same only if there is a primary for every node of the service.
+        """
+        blocks = self._cluster.draft.blocks
+        users: dict[Block, list[Block]] = {}
+        for block in blocks:
+            for other in block.related["with"]:
+                users.setdefault(other, []).append(block)
+        pending = [block for block in blocks if ("promoted", "all") in block.lines]
+        while pending:
+            leader = pending.pop()
+            for block in users.get(leader, ()):
+                count = self._node_count(block)
+                if ("copies", "all") in block.lines and count <= self._node_count(leader):
+                    block.lines[block.lines.index(("copies", "all"))] = ("copies", str(count))
+                    pending.append(block)
+
+    def _node_count(self, block: Block) -> int:
+        return len(dict(block.lines).get("nodes", "").split() or self._cluster.nodes)
 
     def _merge_addresses(self, constraints: Constraints) -> set[Resource]:
         """Move each address that must outlast a demotion, as with PAF, into the promoted service.

@@ -44,7 +44,7 @@ CLONE_META: Final[Mapping[str, Option]] = {
         ("clone-node-max", "promoted-node-max", "master-node-max"), Option(("1",), _LOST, _ONE_COPY)
     ),
     "globally-unique": Option(("false",), _LOST, _ONE_COPY),
-    "ordered": Option(("false",), _LOST, "the copies of a service start at the same time"),
+    "ordered": Option(("false",), _DIFFERENT, "the copies start and stop at the same time, and not in turn"),
     "clone-min": Option(("0", "1"), _LOST, "a service cannot wait for a number of copies"),
 }
 GROUP_META: Final[Mapping[str, Option]] = dict.fromkeys(
@@ -255,8 +255,9 @@ class Resources:
         with_options = steps if len(programs) > 1 else programs or steps[-1:]
         for step in steps:
             add_operations(
-                step, self._cluster, has_options=step in with_options, is_promotable=resource.is_promotable
-            )
+                step, self._cluster, has_options=step in with_options, is_promotable=resource.is_promotable,
+                is_clone=resource.clone is not None,
+            )  # fmt: skip
             block.lines += [(step.key, step.value), *step.options]
             meta = step.primitive.meta
             meta.ignore(["interleave"], "it matters only for an order between clones")

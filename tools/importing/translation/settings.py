@@ -89,6 +89,10 @@ class Settings:
         ordered = sorted(self._by_name.items(), key=lambda item: item[0] not in names)
         return Settings((names.get(name, name), one) for name, found in ordered for one in found)
 
+    def selected(self, names: Mapping[str, str]) -> Settings:
+        """Return only the named settings, under their new names."""
+        return Settings((new, one) for old, new in names.items() for one in self._by_name.get(old, ()))
+
     def peek(self, name: str, otherwise: str = "") -> str:
         """Return a value without claiming it."""
         return self._by_name[name][0].value if name in self else otherwise

@@ -21,10 +21,19 @@ from aisexec_tools.importing.translation.settings import Option, Setting, Settin
 NEED_PACEMAKER: Final = frozenset(
     {
         *AGENTS, "remote", "ClusterMon", "SysInfo", "SystemHealth", "HealthCPU", "HealthIOWait",
-        "HealthSMART", "attribute", "ifspeed", "pingd", "diskd", "NodeUtilization", "controld", "o2cb",
+        "HealthSMART", "attribute", "ifspeed", "pingd", "diskd", "NodeUtilization", "o2cb",
     }
 )  # fmt: skip
 """The agents that work only with Pacemaker's daemons, or only feed its rules."""
+
+SHARED_STORAGE: Final = ("controld", "lvmlockd", "clvm", "LVM-activate", "Filesystem")
+"""The agents whose clones commonly have `on-fail=fence`, to protect a disk that all nodes use."""
+
+DLM_PARAMETERS: Final[Mapping[str, Option]] = {
+    "daemon": Option(("dlm_controld",), Outcome.NOT_CONVERTED, "ocf:aisexec:dlm runs only dlm_controld"),
+    "args": Option(("", "-s 0"), Outcome.NOT_CONVERTED, "put the daemon's options into /etc/dlm/dlm.conf"),
+    "allow_stonith_disabled": Option((), Outcome.IRRELEVANT, "aisexec runs DLM only with fencing"),
+}
 
 UNUSED_ACTIONS: Final = (
     "reload", "reload-agent", "migrate_to", "migrate_from", "validate-all", "meta-data", "methods",
@@ -75,6 +84,10 @@ class Primitive:
     def standard(self) -> str:
         return self.agent.get("class")
 
+    @property
+    def is_dlm(self) -> bool:
+        return (self.standard, self.type) == ("ocf", "controld")
+
 
 @dataclass(slots=True, eq=False)
 class Step:
@@ -96,8 +109,9 @@ def step_of(primitive: Primitive, *, is_clone: bool) -> Step:
     ):
         agent.refuse("aisexec runs only OCF agents, systemd units and LSB scripts with valid names")
     elif name in NEED_PACEMAKER:
-        instead = "; use ocf:aisexec:dlm, as in docs/operating/gfs2.md" if name == "controld" else ""
-        agent.refuse(f"the agent {name} needs Pacemaker{instead}")
+        agent.refuse(f"the agent {name} needs Pacemaker")
+    elif primitive.is_dlm:
+        step = _dlm(primitive)
     elif agent.get("provider") == "heartbeat" and name in ("IPaddr2", "IPaddr", "IPv6addr"):
         if is_clone:
             primitive.element.refuse("an address can be on only one node")
@@ -120,6 +134,14 @@ def _unit(primitive: Primitive) -> Step:
     elif primitive.standard == "service":
         primitive.element.differ("the systemd unit is used, even if there is an LSB script of that name")
     return step
+
+
+def _dlm(primitive: Primitive) -> Step:
+    primitive.parameters.judge(DLM_PARAMETERS)
+    if "gfs" in primitive.name.lower() and "daemon" not in primitive.parameters:
+        primitive.element.refuse("with this name, the agent runs gfs_controld, which GFS2 no longer needs")
+    primitive.element.differ("ocf:aisexec:dlm replaces controld; see gfs2.md for its requirements")
+    return Step(primitive, "agent", "ocf:aisexec:dlm")
 
 
 def _address(primitive: Primitive) -> Step | None:
@@ -164,7 +186,9 @@ def operation_settings(operation: Element, cluster: Cluster) -> Settings:
     )
 
 
-def add_operations(step: Step, cluster: Cluster, *, has_options: bool, is_promotable: bool) -> None:
+def add_operations(
+    step: Step, cluster: Cluster, *, has_options: bool, is_promotable: bool, is_clone: bool
+) -> None:
     """Convert timeouts and intervals. `has_options` is False if amf.conf cannot give this step any."""
     primitive = step.primitive
     implied = ["start", "stop", "monitor", *(("promote", "demote", "notify") if is_promotable else ())]
@@ -178,13 +202,16 @@ def add_operations(step: Step, cluster: Cluster, *, has_options: bool, is_promot
         subject = {"rsc_expression": primitive.agent, "op_expression": operation}
         own = operation_settings(operation, cluster)
         if action in UNUSED_ACTIONS or (action in ("promote", "demote", "notify") and step.key != "agent"):
-            own.ignore(OPERATION_KEYS, "aisexec does not run this action")
+            own.ignore(own, "aisexec does not run this action")
             continue
         if action not in ("start", "stop", "monitor", "promote", "demote", "notify"):
             operation.refuse("aisexec does not run this action")
         settings = own + cluster.defaults("op_defaults", subject)
         settings.judge(OPERATION_OPTIONS)
-        _check_failure_policy(action, settings, cluster)
+        if action == "stop":
+            cluster.stop_policies.append(settings)
+        else:
+            _check_failure_policy(settings, is_shared=is_clone and primitive.type in SHARED_STORAGE)
         settings.parsed("role", values.role, "")
         if interval := own.parsed("interval", values.milliseconds, 0):
             if action == "monitor":
@@ -214,15 +241,12 @@ def add_operations(step: Step, cluster: Cluster, *, has_options: bool, is_promot
     step.options.sort()
 
 
-def _check_failure_policy(action: str, settings: Settings, cluster: Cluster) -> None:
-    if action != "stop":
-        usual, reason = "restart", "aisexec restarts a failed step, and then moves its service"
-    elif cluster.has_fencing:
-        usual, reason = (
-            "fence",
-            "a failed stop fences the node, unless 'fence_failed_stop: no' is set for all",
-        )
-    else:
-        usual, reason = "block", "without fencing, a failed stop is retried"
-    if settings.take("on-fail", usual).lower() != usual:
-        settings.refuse("on-fail", reason)
+def _check_failure_policy(settings: Settings, *, is_shared: bool) -> None:
+    """Accept the policies whose purpose a restart also serves. The others forbid the restart."""
+    policy = settings.take("on-fail", "restart").lower()
+    if policy == "demote":
+        settings.differ("on-fail", "a failed primary is also restarted, and not only demoted")
+    elif policy == "fence" and is_shared:
+        settings.differ("on-fail", "the step is restarted, and its node is fenced only if the stop fails")
+    elif policy != "restart":
+        settings.refuse("on-fail", "aisexec restarts a failed step, and then moves its service")
