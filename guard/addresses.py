@@ -3,6 +3,10 @@
 The guard probes for duplicates before it adds an address, and announces the address afterwards. If two hosts
 probe for or hold the same address at once, the lower link address wins. Each address has a kernel lifetime
 slightly longer than the lease, so it disappears even if the guard is killed.
+
+The guard remembers which addresses it holds. Their devices, routes and announcements follow from the kernel's
+state on every netlink event. An address always has a host prefix: with a wider one, an IPv4 address that
+arrives later in the same subnet would become its secondary, and be removed together with it.
 """
 
 from __future__ import annotations
@@ -10,14 +14,15 @@ from __future__ import annotations
 import errno
 import math
 import socket
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, NamedTuple
 
-from aisexec_guard.loop import Loop, now
-from aisexec_guard.neighbours import Device, Neighbours, find_device
-from aisexec_guard.netlink import Assigned, Link, Netlink
+from aisexec_guard.loop import Loop, Timer, now
+from aisexec_guard.neighbours import Device, Neighbours, describe
+from aisexec_guard.netlink import Assigned, Link, Netlink, Route
 
 PROBES: Final = 3
 PROBE_INTERVAL: Final = 0.04
@@ -31,6 +36,8 @@ LIFETIME_MAX: Final = 365 * 24 * 3600
 LIFETIME_MARGIN: Final = 1
 """Seconds by which an address's kernel lifetime exceeds the lease, so that the guard removes it first."""
 
+PROBE_ADVICE: Final = "if the network itself answers for the address, write address_probe = no in the service"
+
 ALREADY_REMOVED: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
 
 ReplyCallback = Callable[[str], object]
@@ -40,24 +47,55 @@ ConflictCallback = Callable[[str, str, bool], object]
 
 
 class VirtualIp:
-    """A virtual IP that this node holds or is about to add, with its network device."""
+    """A virtual IP that this node holds or is about to add."""
 
-    def __init__(self, assigned: Assigned, device: Device, configured: str) -> None:
+    def __init__(self, text: str, configured: str, *, probes: bool) -> None:
+        self.text = text
+        self.family, self.address, self.prefix = parse_address(text)
         self.configured = configured
         """The device's name in amf.conf, or an empty string if the network selects the device."""
-        self.was_cut_off = False
-        """True from a failure of the device until the address has been restored."""
-        self.assigned = assigned
-        self.device = device
+        self.probes = probes
+        self.link: Link | None = None
+        """The device that the address was last put on."""
         self.until = 0.0
         """The time at which the kernel removes the address unless it is renewed."""
+        self.announced: Device | None = None
+        """What the neighbours were last told, or None if the address has been unreachable since."""
+        self.timers: list[Timer] = []
+        """The remaining announcements."""
+        self.error = ""
+        """Why the kernel refuses the address or its route, or an empty string."""
+
+    def on(self, link: Link) -> Assigned:
+        return Assigned(self.family, self.address, 8 * len(self.address), link.number, permanent=False)
+
+    def route(self, link: Link) -> Route:
+        """Return the route to the address's subnet, which a device needs if it has no other address there."""
+        shift = 8 * len(self.address) - self.prefix
+        network = (int.from_bytes(self.address, "big") >> shift << shift).to_bytes(len(self.address), "big")
+        source = self.address if self.family == socket.AF_INET else b""
+        return Route(self.family, network, self.prefix, link.number, link.table, source)
+
+    @property
+    def has_subnet(self) -> bool:
+        return self.prefix < 8 * len(self.address)
+
+    @property
+    def is_link_local(self) -> bool:
+        return self.family == socket.AF_INET6 and _same_network(self.address, b"\xfe\x80" + bytes(14), 10)
+
+    def silence(self) -> None:
+        """Cancel the pending announcements, and note that the neighbours need new ones."""
+        for timer in self.timers:
+            timer.cancel()
+        self.announced, self.timers = None, []
 
 
 class Probe(NamedTuple):
     """A duplicate address check in progress."""
 
-    text: str
     held: VirtualIp
+    device: Device
     on_failure: ReplyCallback
     """Called with an error text if another host has the address, or if the probe fails or is cancelled."""
     on_free: Callable[[], object]
@@ -76,22 +114,22 @@ class Addresses:
         self._lease = 0.0
         self._probes: dict[str, Probe] = {}
 
-    def add(self, text: str, device: str, answer: ReplyCallback) -> None:
-        """Add an address unless another host already has it."""
+    def add(self, text: str, device: str, answer: ReplyCallback, *, probes: bool = True) -> None:
+        """Add an address unless another host already has it. Without `probes`, no host is asked."""
         if text in self._held:
             answer("")
             return
         try:
-            assigned = self._choose_device(text, device)
-            held = VirtualIp(assigned, find_device(assigned.device), device)
-            if not held.device.link_address:  # not Ethernet, so probing is impossible
-                self._take(text, held, answer)
-                return
+            held = VirtualIp(text, device, probes=probes)
+            seen = describe(self._first_link(held, self._netlink.links()), held.family)
         except (OSError, ValueError) as error:
             answer(_error_text(text, error))
             return
         self._cancel_probe(text)
-        self._start_probe(Probe(text, held, answer, partial(self._take, text, held, answer)))
+        if probes and seen.link_address:  # only Ethernet can be probed
+            self._start_probe(Probe(held, seen, answer, partial(self._take, held, answer)))
+        else:
+            self._take(held, answer)
 
     def remove(self, text: str) -> str:
         """Remove an address if it is present. Return an error text, or "" on success."""
@@ -99,12 +137,11 @@ class Addresses:
         held = self._held.pop(text, None)
         try:
             if held is not None:
-                self._netlink.withdraw(held.assigned)
+                self._take_off(held)
             else:
-                self._remove_leftover(text)
+                self._remove_leftovers(VirtualIp(text, "", probes=False))
         except (OSError, ValueError) as error:
-            if not isinstance(error, OSError) or error.errno not in ALREADY_REMOVED:
-                return _error_text(text, error)
+            return _error_text(text, error)
         return ""
 
     def cancel_probes(self) -> None:
@@ -115,107 +152,219 @@ class Addresses:
     def renew(self, until: float) -> None:
         """Extend the kernel lifetime of every address to cover a lease that lasts until `until`."""
         self._lease = until
-        for held in self._held.values():
-            if held.until < until:
-                with suppress(OSError):  # the device is down; the next renewal tries again
-                    self._assign(held)
+        if any(held.until < until for held in self._held.values()):
+            with suppress(OSError):  # the next renewal tries again
+                self.reconcile(self._netlink.links(), self._netlink.assigned())
 
     def withdraw(self) -> bool:
         """Take all addresses off their devices until the next `renew`. Return False if one remains."""
         self.cancel_probes()
-        for held in self._held.values():
-            held.until = 0.0
-            try:
-                self._netlink.withdraw(held.assigned)
-            except OSError as error:
-                if error.errno not in ALREADY_REMOVED:
-                    return False
+        self._lease = 0.0
+        try:
+            for held in self._held.values():
+                self._take_off(held)
+        except OSError:
+            return False
         return True
 
     def announce(self) -> None:
-        """Announce all held addresses to the neighbours again."""
-        for text, held in self._held.items():
-            self._announce(text, held, ANNOUNCEMENTS)
+        """Announce all reachable addresses to the neighbours again."""
+        for held in self._held.values():
+            if held.announced is not None:
+                self._announce(held, held.announced)
 
     @property
     def has_any(self) -> bool:
         """True if this node holds a virtual IP."""
         return bool(self._held)
 
-    def restore(self, links: Sequence[Link], present: Sequence[Assigned]) -> None:
-        """Add and announce the addresses again whose devices have recovered or have been recreated."""
-        working = {link.number: link for link in links if not link.problem}
-        for text, held in list(self._held.items()):
-            index: int | None = held.assigned.device
-            if index not in working:
-                held.was_cut_off = True
-                named = (link.number for link in working.values() if held.configured in link.names)
-                index = next(named, None) if held.configured else subnet_device(text, present)
-            if held.was_cut_off and index is not None and index in working and now() < self._lease:
-                with suppress(OSError):  # the device has failed again, and another event follows
-                    self._restore(text, held, index)
+    def reconcile(self, links: Sequence[Link], present: Sequence[Assigned]) -> None:
+        """Bring the addresses, their routes and their announcements into line with the kernel's state."""
+        if now() >= self._lease:  # another node may have the addresses by now
+            return
+        for held in self._held.values():
+            held.error = ""
+            # An address stays on its device if the node's own address in that subnet goes away.
+            link = self._find_link(held.text, held.configured, links, present)
+            if link is None and not held.configured:
+                link = _current_link(held, links)
+            try:
+                if link is None:
+                    self._take_off(held)
+                else:
+                    self._put_on(held, link, present)
+            except OSError as error:
+                held.error = _error_text(held.text, error)
+                held.silence()
 
-    def _restore(self, text: str, held: VirtualIp, index: int) -> None:
-        self._cancel_probe(text)
-        if index != held.assigned.device:
-            with suppress(OSError):  # the old device has usually gone
-                self._netlink.withdraw(held.assigned)
-        # The prefix stays. A wider one would make the node's own address, if it is added later, a secondary
-        # address that is removed together with this one.
-        held.assigned, held.device = held.assigned._replace(device=index), find_device(index)
-        self._take(text, held, lambda problem: setattr(held, "was_cut_off", bool(problem)))
+    def problem(self, text: str, device: str, links: Sequence[Link], present: Sequence[Assigned]) -> str:
+        """Return why an address, or a device if there is no address, cannot carry traffic, or ""."""
+        link = self._find_link(text, device, links, present)
+        if link is None and device:
+            return f"there is no network device {device}"
+        if link is None:
+            return f"no network device is on the network of {text}"
+        return link.problem or (self._held[text].error if text in self._held else "")
 
     # Choosing the device.
 
-    def _choose_device(self, text: str, device: str) -> Assigned:
-        """Choose the device and prefix length for an address. Raises ValueError or OSError."""
-        family, address, prefix = parse_address(text)
+    def _find_link(
+        self, text: str, device: str, links: Sequence[Link], present: Sequence[Assigned]
+    ) -> Link | None:
+        """Return the device with this name or, if the name is empty, the one in the address's subnet."""
+        if device:
+            return next((one for one in links if device in one.names), None)
+        # A virtual IP that names its device tells where its subnet is.
+        subnets = [*present]
+        for other in self._held.values():
+            if other.configured and other.link is not None:
+                subnets.append(other.on(other.link)._replace(prefix=other.prefix))
+        link = _current_link(self._held[text], links) if text in self._held else None
+        if link is not None and self._held[text].is_link_local:
+            return link  # every device has this subnet, but each leads to other hosts
+        if link is not None and not link.problem and _is_in_subnet(text, link, subnets):
+            return link  # a second device in the subnet is no reason to move
+        index = subnet_device(text, subnets)
+        return next((one for one in links if one.number == index), None)
+
+    def _first_link(self, held: VirtualIp, links: Sequence[Link]) -> Link:
+        """Return the device for an address that this node does not hold yet. Raises ValueError or OSError."""
         present = self._netlink.assigned()
+        link = self._find_link(held.text, held.configured, links, present)
         for each in present:
-            if each.address == address and each.permanent:
+            is_elsewhere = held.is_link_local and link is not None and each.device != link.number
+            if each.address == held.address and each.permanent and not is_elsewhere:
                 name = socket.if_indextoname(each.device)
                 raise ValueError(f"this node already has it on {name}, outside cluster control; remove it")
-        on_device = [each for each in present if not device or socket.if_indextoname(each.device) == device]
-        if (index := subnet_device(text, on_device)) is not None:
-            # Use a host prefix, so that removing the address takes no route or other address with it.
-            return Assigned(family, address, 8 * len(address), index, permanent=False)
-        if not device:
-            advice = f"name the device, as in address = {text} eth0"
-            raise ValueError(f"no network device has an address in this subnet; {advice}")
+        if link is not None:
+            return link
+        if held.configured:
+            raise ValueError(f"there is no network device {held.configured}")
+        advice = f"name the device, as in address = {held.text} eth0"
+        raise ValueError(f"no network device has an address in this subnet; {advice}")
+
+    # Changing the kernel's state.
+
+    def _take(self, held: VirtualIp, answer: ReplyCallback) -> None:
         try:
-            index = socket.if_nametoindex(device)
-        except OSError:
-            raise ValueError(f"there is no network device {device}") from None
-        return Assigned(family, address, prefix, index, permanent=False)
+            link = self._first_link(held, self._netlink.links())  # it may have changed during the probe
+            if held.family == socket.AF_INET6:  # a leftover would keep its prefix length
+                self._remove_leftovers(held, link.number)
+            self._put_on(held, link, self._netlink.assigned())
+        except (OSError, ValueError) as error:
+            with suppress(OSError):  # the address then expires
+                self._take_off(held)
+            answer(_error_text(held.text, error))
+            return
+        self._held[held.text] = held
+        answer("")
 
-    def _remove_leftover(self, text: str) -> None:
-        """Remove an address that a killed guard may have left behind."""
-        _, address, _ = parse_address(text)
+    def _put_on(self, held: VirtualIp, link: Link, present: Sequence[Assigned]) -> None:
+        """Add and announce whatever an address lacks on a device. Raises OSError.
+
+        Adding an address causes an event, so it is only done if the address is missing or due for renewal.
+        """
+        if held.link is not None and held.link.number != link.number:
+            self._take_off(held)
+        held.link = link
+        is_missing = not any(each.address == held.address and each.device == link.number for each in present)
+        if is_missing or link.problem:
+            self._cancel_probe(held.text)
+            held.silence()
+        if is_missing or held.until < self._lease:
+            # The lifetime is always finite: a permanent address is taken for the administrator's.
+            seconds = min(max(1, math.ceil(self._lease - now()) + LIFETIME_MARGIN), LIFETIME_MAX)
+            until = now() + seconds
+            self._netlink.assign(held.on(link), seconds)
+            held.until = until
+        if link.problem:
+            return
+        if held.has_subnet and not _is_in_subnet(held.text, link, present):
+            self._netlink.add_route(held.route(link), max(1, math.ceil(held.until - now())))
+        elif held.has_subnet:
+            self._netlink.remove_route(held.route(link))
+        if (device := describe(link, held.family)) != held.announced:
+            self._cancel_probe(held.text)
+            self._announce(held, device)
+            if held.probes and device.link_address:
+                self._loop.call_later(RECHECK_DELAY, partial(self._recheck, held, device))
+
+    def _take_off(self, held: VirtualIp) -> None:
+        """Remove an address and its route from their device. Raises OSError."""
+        self._cancel_probe(held.text)
+        held.silence()
+        if (link := held.link) is not None:
+            self._withdraw(held.on(link))
+            held.link, held.until = None, 0.0
+            self._release_route(held, link)
+
+    def _withdraw(self, assigned: Assigned) -> None:
+        try:
+            self._netlink.withdraw(assigned)
+        except OSError as error:
+            if error.errno not in ALREADY_REMOVED:
+                raise
+
+    def _release_route(self, held: VirtualIp, link: Link) -> None:
+        """Remove the route of an address, unless another one shares it, as in IPv6."""
+        route = held.route(link)
+        is_shared = any(one.link and one.route(one.link) == route for one in self._held.values())
+        if held.has_subnet and not is_shared:
+            with suppress(OSError):  # it expires, and must not make a stop fail
+                self._netlink.remove_route(route)
+
+    def _remove_leftovers(self, left: VirtualIp, device: int | None = None) -> None:
+        """Remove an address that a killed guard may have left behind, from one device or from all."""
+        links = {link.number: link for link in self._netlink.links()}
+        in_use = [held.on(held.link) for held in self._held.values() if held.link is not None]
         for each in self._netlink.assigned():
-            if each.address == address and not each.permanent:
-                self._netlink.withdraw(each)
+            is_left = each.address == left.address and not each.permanent and each not in in_use
+            if is_left and device in (None, each.device) and (link := links.get(each.device)):
+                with _keeping_secondaries(each, link):
+                    self._withdraw(each)
+                self._release_route(left, link)
 
-    # Probing and takeover.
+    # Announcing.
+
+    def _announce(self, held: VirtualIp, device: Device) -> None:
+        """Start a series of announcements, in place of one that is in progress."""
+        for timer in held.timers:
+            timer.cancel()
+        held.announced = device
+        if device.link_address:
+            send = partial(self._send_announcement, held, device)
+            send()
+            held.timers = [self._loop.call_later(seconds, send) for seconds in ANNOUNCEMENTS[1:]]
+
+    def _send_announcement(self, held: VirtualIp, device: Device) -> None:
+        with suppress(OSError):  # the link is down, and an event follows
+            self._neighbours.announce(device, held.address)
+
+    # Probing.
 
     def _start_probe(self, probe: Probe) -> None:
-        text, held = probe.text, probe.held
         try:
-            self._neighbours.listen(held.device, held.assigned.address, partial(self._on_claim, probe))
+            self._neighbours.listen(probe.device, probe.held.address, partial(self._on_claim, probe))
         except OSError as error:
             _fail_probe(probe, error)
             return
-        self._probes[text] = probe
+        self._probes[probe.held.text] = probe
         self._send_probe(probe, PROBES)
 
+    def _recheck(self, held: VirtualIp, device: Device) -> None:
+        """Probe again to verify that no other host has the address."""
+        if held.announced is device and held.text not in self._probes:
+            self._start_probe(Probe(held, device, lambda why: None, lambda: None))
+
     def _send_probe(self, probe: Probe, times: int) -> None:
-        if self._probes.get(probe.text) is not probe:
+        if self._probes.get(probe.held.text) is not probe:
             return
         if times == 0:
             self._finish(probe)
             probe.on_free()
             return
         try:
-            self._neighbours.probe(probe.held.device, probe.held.assigned.address)
+            self._neighbours.probe(probe.device, probe.held.address)
         except OSError as error:
             self._finish(probe)
             _fail_probe(probe, error)
@@ -223,7 +372,7 @@ class Addresses:
         self._loop.call_later(PROBE_INTERVAL, partial(self._send_probe, probe, times - 1))
 
     def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
-        text, device = probe.text, probe.held.device
+        text, device = probe.held.text, probe.device
         if self._is_own(owner):
             return  # Linux answers for an address on every interface, and two may be on one segment
         if is_probe and device.link_address < owner:
@@ -232,9 +381,9 @@ class Addresses:
         action = "is also probing for it" if is_probe else "answers for it"
         why = f"{text} is in use: {owner.hex(':') or 'another host'} {action} on {device.name}"
         if text not in self._held:
-            probe.on_failure(why)
+            probe.on_failure(why if is_probe else f"{why}; {PROBE_ADVICE}")
         elif not is_probe:
-            self._resolve_conflict(text, owner, why)
+            self._resolve_conflict(probe, owner, why)
 
     def _is_own(self, link_address: bytes) -> bool:
         with suppress(OSError):
@@ -243,15 +392,14 @@ class Addresses:
             )
         return False
 
-    def _resolve_conflict(self, text: str, owner: bytes, why: str) -> None:
+    def _resolve_conflict(self, probe: Probe, owner: bytes, why: str) -> None:
         """Resolve a conflict over an address that two hosts hold: the lower link address keeps it."""
-        held = self._held[text]
-        wins = held.device.link_address < owner
+        wins = probe.device.link_address < owner
         if wins:
-            self._announce(text, held, ANNOUNCEMENTS)
+            self._announce(probe.held, probe.device)
         else:
-            self.remove(text)
-        self._on_conflict(text, why, not wins)
+            self.remove(probe.held.text)
+        self._on_conflict(probe.held.text, why, not wins)
 
     def _cancel_probe(self, text: str) -> None:
         if (probe := self._probes.get(text)) is not None:
@@ -260,47 +408,40 @@ class Addresses:
                 probe.on_failure(f"adding {text} was cancelled")
 
     def _finish(self, probe: Probe) -> None:
-        del self._probes[probe.text]
-        self._neighbours.forget(probe.held.assigned.address)
+        del self._probes[probe.held.text]
+        self._neighbours.forget(probe.device, probe.held.address)
 
-    def _take(self, text: str, held: VirtualIp, answer: ReplyCallback) -> None:
-        try:
-            self._assign(held)
-        except OSError as error:
-            answer(_error_text(text, error))
-            return
-        self._held[text] = held
-        self._announce(text, held, ANNOUNCEMENTS)
-        if held.device.link_address:
-            self._loop.call_later(RECHECK_DELAY, partial(self._recheck, text, held))
-        answer("")
 
-    def _recheck(self, text: str, held: VirtualIp) -> None:
-        """Probe again to verify that no other host has the address."""
-        if self._held.get(text) is held and held.until and text not in self._probes:
-            self._start_probe(Probe(text, held, lambda why: None, lambda: None))
+def _current_link(held: VirtualIp, links: Iterable[Link]) -> Link | None:
+    return next((one for one in links if held.link is not None and one.number == held.link.number), None)
 
-    def _assign(self, held: VirtualIp) -> None:
-        # The lifetime is always finite: a permanent address is taken for the administrator's.
-        seconds = min(max(1, math.ceil(self._lease - now()) + LIFETIME_MARGIN), LIFETIME_MAX)
-        held.until = now() + seconds
-        self._netlink.assign(held.assigned, seconds)
 
-    def _announce(self, text: str, held: VirtualIp, times: tuple[float, ...]) -> None:
-        if self._held.get(text) is not held or not held.device.link_address or not held.until:
-            return
-        with suppress(OSError):  # the link is down, so no host could receive it
-            self._neighbours.announce(held.device, held.assigned.address)
-        if len(times) > 1:
-            self._loop.call_later(times[1] - times[0], partial(self._announce, text, held, times[1:]))
+def _is_in_subnet(text: str, link: Link, present: Iterable[Assigned]) -> bool:
+    return subnet_device(text, (each for each in present if each.device == link.number)) is not None
+
+
+@contextmanager
+def _keeping_secondaries(address: Assigned, link: Link) -> Iterator[None]:
+    """Keep the later addresses of a subnet while its first is removed. Release 1.4.0 added such addresses."""
+    setting, before = Path("/proc/sys/net/ipv4/conf", link.names[0], "promote_secondaries"), b""
+    if address.family == socket.AF_INET and address.prefix < 32:
+        with suppress(OSError):  # the address must go in any case
+            before = setting.read_bytes()
+            setting.write_bytes(b"1")
+    try:
+        yield
+    finally:
+        if before:
+            with suppress(OSError):
+                setting.write_bytes(before)
 
 
 def parse_address(text: str) -> tuple[int, bytes, int]:
-    """Parse ADDRESS[/PREFIX] into family, packed address and prefix length. Raises ValueError."""
+    """Parse ADDRESS[%ZONE][/PREFIX] into family, packed address and prefix length. Raises ValueError."""
     address, _, prefix = text.partition("/")
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        packed = socket.inet_pton(family, address)
+        packed = socket.inet_pton(family, address.partition("%")[0])
     except OSError:
         raise ValueError("not an IP address") from None
     longest = 8 * len(packed)
@@ -331,7 +472,7 @@ def _same_network(one: bytes, other: bytes, prefix: int) -> bool:
 
 
 def _fail_probe(probe: Probe, error: OSError) -> None:
-    probe.on_failure(_error_text(probe.text, error))
+    probe.on_failure(_error_text(probe.held.text, error))
 
 
 def _error_text(text: str, error: OSError | ValueError) -> str:

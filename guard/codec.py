@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, Report, Request
+from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, AddAddress, Report, Request
 
 
 def encode(message: Request | Report) -> bytes:
     """Return a message as a JSON line. Raises ValueError if that exceeds LINE_MAX."""
-    line = json.dumps({"do": type(message).__name__, **message._asdict()}).encode() + b"\n"
+    members = message._asdict()
+    if isinstance(message, AddAddress) and message.probes:
+        del members["probes"]  # a guard of release 1.4.0 rejects unknown members
+    line = json.dumps({"do": type(message).__name__, **members}).encode() + b"\n"
     if len(line) > LINE_MAX:
         raise ValueError(f"the message has {len(line)} bytes; the guard's limit is {LINE_MAX}")
     return line

@@ -382,7 +382,7 @@ class Guard:
             self._send(Addressed(request.number, problem))
 
         self._holders[request.address] = request
-        self._addresses.add(request.address, request.device, answer)
+        self._addresses.add(request.address, request.device, answer, probes=request.probes)
 
     def _on_address_conflict(self, address: str, why: str, lost: bool) -> None:
         """Report that another host has one of our addresses. If this node lost it, the component fails."""

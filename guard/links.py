@@ -6,7 +6,7 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
-from aisexec_guard.addresses import Addresses, subnet_device
+from aisexec_guard.addresses import Addresses
 from aisexec_guard.loop import Loop
 from aisexec_guard.netlink import Assigned, Link, Netlink, open_events
 from aisexec_guard.protocol import Report, Unwatch, Watched, WatchLink
@@ -16,7 +16,7 @@ EVENTS_AT_ONCE_MAX = 256
 
 
 class Links:
-    """The active WatchLink requests. It also lets `addresses` restore what a device has lost.
+    """The active WatchLink requests. It also has `addresses` follow the kernel's state.
 
     An event only says that it is time to read the state again, so lost events do no harm.
     """
@@ -51,22 +51,13 @@ class Links:
         if self._watched or self._addresses.has_any:
             with suppress(OSError):
                 links, assigned = self._netlink.links(), self._netlink.assigned()
-                self._addresses.restore(links, assigned)
+                self._addresses.reconcile(links, assigned)
                 for number in self._watched:
                     self._report(number, links, assigned)
 
     def _report(self, number: int, links: list[Link], assigned: list[Assigned]) -> None:
         request, before = self._watched[number]
-        if (problem := link_problem(request, links, assigned)) != before:
+        problem = self._addresses.problem(request.address, request.device, links, assigned)
+        if problem != before:
             self._watched[number] = request, problem
             self._send(Watched(number, problem))
-
-
-def link_problem(request: WatchLink, links: list[Link], assigned: list[Assigned]) -> str:
-    """Return why the device of a request cannot carry traffic, or "" if it can."""
-    if request.device:
-        link = next((one for one in links if request.device in one.names), None)
-        return f"there is no network device {request.device}" if link is None else link.problem
-    index = subnet_device(request.address, assigned)
-    link = next((one for one in links if one.number == index), None)
-    return f"no network device is on the network of {request.address}" if link is None else link.problem

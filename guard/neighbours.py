@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import fcntl
 import socket
 import struct
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from aisexec_guard.loop import Loop, Timer
+from aisexec_guard.netlink import Link
 
 ETH_P_ARP: Final = 0x0806
 ETH_P_IPV6: Final = 0x86DD
@@ -27,6 +28,7 @@ _NEIGHBOUR = struct.Struct("!BBHI16s")
 """A neighbour discovery message: type, code, checksum, flags, target address."""
 SOLICITATION: Final = 135
 ADVERTISEMENT: Final = 136
+ROUTER: Final = 0x80000000
 OVERRIDE: Final = 0x20000000
 TARGET_LINK_ADDRESS: Final = 2
 NONCE: Final = 14
@@ -36,11 +38,8 @@ IPV6_LEAVE_GROUP: Final = 21  # linux/in6.h
 ICMP6_FILTER: Final = 1  # netinet/icmp6.h
 ALL_NODES: Final = socket.inet_pton(socket.AF_INET6, "ff02::1")
 SOLICITED_NODE: Final = socket.inet_pton(socket.AF_INET6, "ff02::1:ff00:0")
-
-
-SIOCGIFHWADDR: Final = 0x8927
-"""The ioctl from linux/sockios.h that returns a device's link address in a struct ifreq."""
-_IFREQ = struct.Struct("=16sH14s8x")
+_PACKET_INFO = struct.Struct("=16sI")
+"""struct in6_pktinfo: destination address, index of the receiving device."""
 
 LINGER_TIME: Final = 5.0
 """Seconds that listening sockets stay open after the last probe, as closing one takes many milliseconds."""
@@ -54,20 +53,26 @@ It receives the host's link address (empty if unknown), and True if the host is 
 
 
 class Device(NamedTuple):
+    """What the neighbours know of a network device. After any change they need an announcement."""
+
     name: str
     link_address: bytes
     """The 6-byte Ethernet address, or empty for other kinds of device."""
     number: int
     """The interface index."""
+    carrier_changes: int
+    """It reveals a loss of the carrier that was over before the guard looked."""
+    is_router: bool
 
 
-def find_device(index: int) -> Device:
-    """Return the network device with this interface index. Raises OSError."""
-    name = socket.if_indextoname(index)
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sock:
-        answer = fcntl.ioctl(sock, SIOCGIFHWADDR, _IFREQ.pack(name.encode(), 0, b""))
-    _, hardware, address = _IFREQ.unpack(answer)
-    return Device(name, address[:6] if hardware == ARPHRD_ETHER else b"", index)
+def describe(link: Link, family: int) -> Device:
+    """Return a network device as the neighbours of this address family see it."""
+    name, is_router = link.names[0], False
+    if family == socket.AF_INET6:
+        with suppress(OSError):  # the device has gone, or has no IPv6
+            is_router = Path("/proc/sys/net/ipv6/conf", name, "forwarding").read_bytes().strip() != b"0"
+    link_address = link.link_address if link.hardware == ARPHRD_ETHER else b""
+    return Device(name, link_address, link.number, link.carrier_changes, is_router)
 
 
 class Neighbours:
@@ -77,7 +82,8 @@ class Neighbours:
         self._loop = loop
         self._packets: socket.socket | None = None
         """The packet socket for sending, opened on first use."""
-        self._probed: dict[bytes, tuple[Device, ClaimCallback]] = {}
+        self._probed: dict[tuple[bytes, str], tuple[Device, ClaimCallback]] = {}
+        """The probes by address and device name. A link-local address can be on several devices."""
         self._listeners: dict[int, socket.socket] = {}
         """The receiving sockets, keyed by address length: 4 for ARP, 16 for neighbour discovery."""
         self._closing: Timer | None = None
@@ -89,7 +95,7 @@ class Neighbours:
             self._listeners[len(address)] = listener
             receive = self._receive_arp if len(address) == 4 else self._receive_discovery
             self._loop.watch(listener.fileno(), partial(receive, listener))
-        self._probed[address] = device, on_claim
+        self._probed[address, device.name] = device, on_claim
         self._set_membership(device, address, IPV6_JOIN_GROUP)
 
     def _set_membership(self, device: Device, address: bytes, option: int) -> None:
@@ -99,9 +105,9 @@ class Neighbours:
             with suppress(OSError):  # the device has gone
                 self._listeners[16].setsockopt(socket.IPPROTO_IPV6, option, group)
 
-    def forget(self, address: bytes) -> None:
+    def forget(self, device: Device, address: bytes) -> None:
         """Stop listening for claims to an address."""
-        device, _ = self._probed.pop(address)
+        self._probed.pop((address, device.name), None)
         self._set_membership(device, address, IPV6_LEAVE_GROUP)
         if self._closing is not None:
             self._closing.cancel()
@@ -114,11 +120,9 @@ class Neighbours:
                 listener.close()
             self._listeners.clear()
 
-    def _report_claim(self, address: bytes, owner: bytes, name: str = "", *, is_probe: bool = False) -> None:
-        device, on_claim = self._probed.get(address, (None, None))
-        if device is None or on_claim is None or owner == device.link_address:
-            return
-        if name in ("", device.name):
+    def _report_claim(self, address: bytes, owner: bytes, name: str, *, is_probe: bool = False) -> None:
+        device, on_claim = self._probed.get((address, name), (None, None))
+        if device is not None and on_claim is not None and owner != device.link_address:
             on_claim(owner, is_probe)
 
     def _receive_arp(self, listener: socket.socket) -> None:
@@ -132,14 +136,15 @@ class Neighbours:
                     self._report_claim(target, owner, name, is_probe=True)
 
     def _receive_discovery(self, listener: socket.socket) -> None:
-        with suppress(BlockingIOError):
-            message, (source, *_) = listener.recvfrom(2048)
-            if len(message) >= _NEIGHBOUR.size:
+        with suppress(OSError):  # there is no message, or its device has gone
+            message, extras, _, (source, *_) = listener.recvmsg(2048, socket.CMSG_SPACE(_PACKET_INFO.size))
+            if len(message) >= _NEIGHBOUR.size and extras:
+                name = socket.if_indextoname(_PACKET_INFO.unpack(extras[0][2])[1])
                 kind, _, _, _, address = _NEIGHBOUR.unpack_from(message)
                 if kind == ADVERTISEMENT:
-                    self._report_claim(address, _option(message, TARGET_LINK_ADDRESS))
+                    self._report_claim(address, _option(message, TARGET_LINK_ADDRESS), name)
                 elif source == "::":
-                    self._report_claim(address, _option(message, NONCE), is_probe=True)
+                    self._report_claim(address, _option(message, NONCE), name, is_probe=True)
 
     def probe(self, device: Device, address: bytes) -> None:
         """Send one duplicate address probe, from the unspecified source address. Raises OSError."""
@@ -156,7 +161,9 @@ class Neighbours:
             self._send_arp(device, REQUEST, address, address)
             self._send_arp(device, REPLY, address, address)
         else:
-            head = _NEIGHBOUR.pack(ADVERTISEMENT, 0, 0, OVERRIDE, address)
+            # Without the Router flag, hosts delete their default route through the address (RFC 4861, 7.2.5).
+            flags = OVERRIDE | (ROUTER if device.is_router else 0)
+            head = _NEIGHBOUR.pack(ADVERTISEMENT, 0, 0, flags, address)
             self._send_ipv6(device, address, ALL_NODES, head + _pack_option(TARGET_LINK_ADDRESS, device))
 
     def _send_arp(self, device: Device, operation: int, sender: bytes, address: bytes) -> None:
@@ -213,6 +220,7 @@ def _discovery_listener() -> socket.socket:
     for kind in (SOLICITATION, ADVERTISEMENT):
         blocked[kind // 32] ^= 1 << kind % 32
     listener.setsockopt(socket.IPPROTO_ICMPV6, ICMP6_FILTER, struct.pack("=8I", *blocked))
+    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
     return listener
 
 

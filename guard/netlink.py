@@ -1,11 +1,13 @@
-"""List network devices, and list, add and remove IP addresses, through rtnetlink(7)."""
+"""List network devices and IP addresses, and add and remove addresses and routes, through rtnetlink(7)."""
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 RTM_NEWLINK: Final = 16
@@ -13,6 +15,8 @@ RTM_GETLINK: Final = 18
 RTM_NEWADDR: Final = 20
 RTM_DELADDR: Final = 21
 RTM_GETADDR: Final = 22
+RTM_NEWROUTE: Final = 24
+RTM_DELROUTE: Final = 25
 NLMSG_ERROR: Final = 2
 NLMSG_DONE: Final = 3
 NLM_F_REQUEST: Final = 0x001
@@ -20,6 +24,7 @@ NLM_F_ACK: Final = 0x004
 NLM_F_REPLACE: Final = 0x100
 NLM_F_DUMP: Final = 0x300
 NLM_F_CREATE: Final = 0x400
+NLM_F_APPEND: Final = 0x800
 IFA_ADDRESS: Final = 1
 IFA_LOCAL: Final = 2
 IFA_CACHEINFO: Final = 6
@@ -28,8 +33,23 @@ IFA_F_NODAD: Final = 0x02
 IFA_F_PERMANENT: Final = 0x80
 IFLA_ADDRESS: Final = 1
 IFLA_IFNAME: Final = 3
+IFLA_LINKINFO: Final = 18
+IFLA_CARRIER_CHANGES: Final = 35
 IFLA_PROP_LIST: Final = 52
 IFLA_ALT_IFNAME: Final = 53
+IFLA_INFO_SLAVE_KIND: Final = 4
+IFLA_INFO_SLAVE_DATA: Final = 5
+IFLA_VRF_PORT_TABLE: Final = 1
+RTA_DST: Final = 1
+RTA_OIF: Final = 4
+RTA_PRIORITY: Final = 6
+RTA_PREFSRC: Final = 7
+RTA_TABLE: Final = 15
+RTA_EXPIRES: Final = 23
+RT_TABLE_MAIN: Final = 254
+RT_SCOPE_LINK: Final = 253
+RTPROT_STATIC: Final = 4
+RTN_UNICAST: Final = 1
 NLA_TYPE_MASK: Final = 0x3FFF
 IFF_UP: Final = 0x1
 IFF_LOWER_UP: Final = 0x10000
@@ -37,6 +57,7 @@ IFF_DORMANT: Final = 0x20000
 RTMGRP_LINK: Final = 0x1
 RTMGRP_IPV4_IFADDR: Final = 0x10
 RTMGRP_IPV6_IFADDR: Final = 0x100
+RTMGRP_IPV6_NETCONF: Final = 1 << 24
 """Constants from linux/netlink.h, linux/rtnetlink.h, linux/if_addr.h, linux/if_link.h and linux/if.h."""
 
 _HEADER = struct.Struct("=IHHII")
@@ -45,11 +66,16 @@ _ADDRESS = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, length of the prefix, flags, scope, index of the device."""
 _LINK = struct.Struct("=BxHiII")
 """struct ifinfomsg: family, hardware type, index, flags, mask of changes."""
+_ROUTE = struct.Struct("=8BI")
+"""struct rtmsg: family, lengths of destination and source, TOS, table, protocol, scope, type, flags."""
+_NUMBER = struct.Struct("=I")
 _ATTRIBUTE = struct.Struct("=HH")
 """struct rtattr: length, type."""
 _LIFETIMES = struct.Struct("=4I")
 """struct ifa_cacheinfo: preferred and valid seconds, created, updated."""
 
+ROUTE_METRIC: Final = 4096
+"""The metric of added routes. It tells them from the node's own routes, and lets those take precedence."""
 REPLY_TIMEOUT: Final = 2.0
 """Socket timeout in seconds. It is only a safeguard, as the kernel replies synchronously."""
 
@@ -64,6 +90,18 @@ class Assigned(NamedTuple):
     permanent: bool
 
 
+class Route(NamedTuple):
+    """A route to a subnet that is directly attached to a network device."""
+
+    family: int
+    network: bytes
+    prefix: int
+    device: int
+    table: int
+    source: bytes
+    """The preferred source address, or empty. The kernel removes an IPv4 route together with it."""
+
+
 class Link(NamedTuple):
     """A network device."""
 
@@ -73,6 +111,11 @@ class Link(NamedTuple):
     """The device's name, followed by its alternative names."""
     flags: int
     link_address: bytes
+    hardware: int
+    """The kind of device, as in linux/if_arp.h."""
+    carrier_changes: int
+    table: int
+    """The routing table for the device's subnets: that of its VRF, or the main one."""
 
     @property
     def problem(self) -> str:
@@ -84,9 +127,9 @@ class Link(NamedTuple):
 
 
 def open_events() -> socket.socket:
-    """Return a non-blocking socket that receives a message whenever a device or an address changes."""
+    """Return a non-blocking socket that gets a message when a device, an address or forwarding changes."""
     events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK, 0)
-    events.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
+    events.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_NETCONF))
     return events
 
 
@@ -129,6 +172,23 @@ class Netlink:
         """Remove an address. Raises OSError."""
         self._request(RTM_DELADDR, NLM_F_ACK, _pack_address(address))
 
+    def add_route(self, route: Route, seconds: int) -> None:
+        """Add a route unless it exists. An IPv6 route gets a lifetime of `seconds`. Raises OSError."""
+        payload = _pack_route(route)
+        if route.family == socket.AF_INET6:
+            payload += _attribute(RTA_EXPIRES, _NUMBER.pack(seconds))
+        # NLM_F_REPLACE would overwrite the route to the same subnet on another device.
+        with suppress(FileExistsError):  # the kernel has still updated the lifetime
+            self._request(RTM_NEWROUTE, NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND, payload)
+
+    def remove_route(self, route: Route) -> None:
+        """Remove a route of `add_route` if it exists. Raises OSError."""
+        try:
+            self._request(RTM_DELROUTE, NLM_F_ACK, _pack_route(route))
+        except OSError as error:
+            if error.errno not in (errno.ESRCH, errno.ENODEV):
+                raise
+
     def _request(self, kind: int, flags: int, payload: bytes) -> list[tuple[int, bytes]]:
         self._serial += 1
         length = _HEADER.size + len(payload)
@@ -168,6 +228,14 @@ def _pack_address(address: Assigned) -> bytes:
     return head + _attribute(IFA_LOCAL, address.address) + _attribute(IFA_ADDRESS, address.address)
 
 
+def _pack_route(route: Route) -> bytes:
+    head = _ROUTE.pack(route.family, route.prefix, 0, 0, 0, RTPROT_STATIC, RT_SCOPE_LINK, RTN_UNICAST, 0)
+    numbers = (RTA_OIF, route.device), (RTA_TABLE, route.table), (RTA_PRIORITY, ROUTE_METRIC)
+    attributes = b"".join(_attribute(kind, _NUMBER.pack(value)) for kind, value in numbers)
+    source = _attribute(RTA_PREFSRC, route.source) if route.source else b""
+    return head + _attribute(RTA_DST, route.network) + attributes + source
+
+
 def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     while len(data) >= _ATTRIBUTE.size:
         length, kind = _ATTRIBUTE.unpack_from(data)
@@ -176,13 +244,23 @@ def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _parse_link(body: bytes) -> Link:
-    _, _, index, flags, _ = _LINK.unpack_from(body)
+    _, hardware, index, flags, _ = _LINK.unpack_from(body)
     attributes = dict(_attributes(body[_LINK.size :]))
     others = (
         name for kind, name in _attributes(attributes.get(IFLA_PROP_LIST, b"")) if kind == IFLA_ALT_IFNAME
     )
     names = tuple(os.fsdecode(name.rstrip(b"\0")) for name in (attributes.get(IFLA_IFNAME, b""), *others))
-    return Link(index, names, flags, attributes.get(IFLA_ADDRESS, b""))
+    (changes,) = _NUMBER.unpack(attributes.get(IFLA_CARRIER_CHANGES, bytes(_NUMBER.size)))
+    table = _routing_table(attributes.get(IFLA_LINKINFO, b""))
+    return Link(index, names, flags, attributes.get(IFLA_ADDRESS, b""), hardware, changes, table)
+
+
+def _routing_table(link_info: bytes) -> int:
+    info = dict(_attributes(link_info))
+    if info.get(IFLA_INFO_SLAVE_KIND) != b"vrf\0":
+        return RT_TABLE_MAIN
+    table = dict(_attributes(info.get(IFLA_INFO_SLAVE_DATA, b""))).get(IFLA_VRF_PORT_TABLE)
+    return _NUMBER.unpack(table)[0] if table else RT_TABLE_MAIN
 
 
 def _parse_address(body: bytes) -> Assigned:

@@ -144,9 +144,11 @@ class AddAddress(NamedTuple):
     number: int
     component: str
     address: str
-    """The address with its prefix length, such as 192.0.2.10/24."""
+    """The address with its prefix length, such as 192.0.2.10/24 or fe80::1%eth1/64."""
     device: str
     """The network device. Empty means the device that has an address in the same subnet."""
+    probes: bool = True
+    """If False, the address is added even if another host answers for it. Release 1.4.0 lacks this field."""
 
 
 class RemoveAddress(NamedTuple):

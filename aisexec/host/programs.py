@@ -60,6 +60,9 @@ SHUTDOWN_TIMEOUT: Final = 15.0
 """The seconds that a clean shutdown waits for the guard to stop all processes."""
 
 HANGS: Final = "is not responding"
+NEEDS_NEW_GUARD: Final = (
+    "needs a newer guard than that of release 1.4.0; move the services off this node and restart its daemon"
+)
 
 NOT_EXECUTED: Final = 127
 """The exit status with which shells report a command that could not be executed."""
@@ -406,11 +409,27 @@ class GuardedPrograms:
     def unwatch(self, number: int) -> None:
         self._send(protocol.Unwatch(number))
 
-    def add_address(self, number: int, component: str, address: str, device: str) -> None:
-        self._send(protocol.AddAddress(number, component, address, device))
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
+        if self._may_be_old_guard and "%" in address:
+            problem = f"{address}: the same link-local address on a second device {NEEDS_NEW_GUARD}"
+            self._later(0.0, lambda: self._deliver(protocol.Addressed(number, problem)))
+            return
+        if self._may_be_old_guard and not probes:
+            self._log(LOG_WARNING, f"Probing for {address}, because address_probe = no {NEEDS_NEW_GUARD}")
+            probes = True
+        self._send(protocol.AddAddress(number, component, address, device, probes))
 
     def remove_address(self, number: int, component: str, address: str) -> None:
-        self._send(protocol.RemoveAddress(number, component, address))
+        if self._may_be_old_guard and "%" in address:  # it has not added the address, and cannot parse it
+            self._later(0.0, lambda: self._deliver(protocol.Addressed(number, "")))
+        else:
+            self._send(protocol.RemoveAddress(number, component, address))
+
+    @property
+    def _may_be_old_guard(self) -> bool:
+        return self._release in ("", RELEASE_WITHOUT_HANDOVER)
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
         self._send(protocol.Mount(number, component, *mount, timeout))

@@ -52,7 +52,8 @@ class Builder:
         self.node_checks: dict[str, NodeCheck] = {}
         self.alerts: tuple[Alert, ...] = ()
         self._names: dict[str, Where] = {}
-        self._addresses: dict[str, Where] = {}
+        self._addresses: dict[str, dict[str, Where]] = {}
+        """The lines that use each virtual IP, by zone."""
 
     def node(self, name: str, where: Where) -> Node | None:
         """Look up a nodelist entry by name, address or id. Report an error and return None if there is none.
@@ -102,20 +103,28 @@ class Builder:
         """Return True if a service of this name is defined, even if its definition has errors."""
         return f"safApp={name}" in self._names
 
-    def is_free(self, address: str, where: Where) -> bool:
+    def is_free(self, address: str, where: Where, zone: str = "") -> bool:
         """Reserve a virtual IP. Report an error and return False if a node or another step already uses it.
+
+        `zone` is the device of a link-local address, which is unique only there. Empty means any device.
         """
         for node in self._listed:
             if address == node.address:
                 what = f"{address} is the address of node {node.name or node.nodeid}"
                 self.problems.error(where, what, "use a virtual IP that is not assigned to any machine")
                 return False
-        if address in self._addresses:
-            what = f"{address} is already used at {self._addresses[address]}"
-            self.problems.error(where, what, "give each service its own address")
-            return False
-        self._addresses[address] = where
+        uses = self._addresses.setdefault(address, {})
+        for other, used_at in uses.items():
+            if other == zone or not (other and zone):
+                what = f"{address} is already used at {used_at}"
+                self.problems.error(where, what, "give each service its own address")
+                return False
+        uses[zone] = where
         return True
+
+    def is_repeated(self, address: str) -> bool:
+        """Return True if a virtual IP has been reserved on more than one device."""
+        return len(self._addresses[address]) > 1
 
     def add(self, group: Group, units: Sequence[Unit], instances: Sequence[Instance]) -> None:
         """Add a group with its units and service instances, and assign their numbers."""

@@ -165,13 +165,16 @@ def _address(text: str, device: str, step: Step, builder: Builder) -> Component 
     if wrong := _unassignable_reason(address):
         problems.error(where, f"{address.ip} {wrong}", "use a host address")
         return None
-    if not builder.is_free(str(address.ip), where):
+    ip, zone = str(address.ip), device if address.version == 6 and address.is_link_local else ""
+    if not builder.is_free(ip, where, zone):
         return None
+    # The guard tells addresses apart by their text. The first use has no zone, as in release 1.4.0.
+    label = f"{ip}%{zone}" if builder.is_repeated(ip) else ip
     check = _check(step, builder)
     return Component(
         "address",
         Kind.ADDRESS,
-        address=address.with_prefixlen,
+        address=address.with_prefixlen.replace(ip, label),
         device=device,
         check=check,
         # A failed address check points to a fault of the node, so fail over instead of restarting.

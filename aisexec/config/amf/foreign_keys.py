@@ -10,6 +10,7 @@ from aisexec.config.amf.grammar import Item
 
 FOREIGN_NAMES: Final[Mapping[str, str]] = {
     "address": "ip ipaddr ipaddress vip virtual_ip virtual_ipaddress virtualip addr",
+    "address_probe": "arp_probe arp_check dad duplicate_address_detection",
     "agent": "ocf primitive resource",
     "after": "requires require depends depends_on dependency needs order",
     "apart": "anti_colocation anti_affinity not_with without never_with conflicts",
@@ -62,6 +63,9 @@ def refuse(item: Item, known: Collection[str], builder: Builder) -> None:
     elif item.key.lower() in NETWORK_DEVICE and not any(letter in item.value for letter in "/= "):
         what = f"unknown key {item.key!r}: the network device follows the virtual IP"
         builder.problems.error(item.where, what, f"write address = ADDRESS/PREFIX {item.value or 'DEVICE'}")
+    elif item.key.lower() == "probe" and item.value.lower() in ("no", "off", "false"):
+        what = f"{item.key!r} is called 'address_probe' here"
+        builder.problems.error(item.where, what, "write address_probe = no")
     elif item.key.lower() in OWN_KEY:
         is_half = meant == "mount" and len(item.value.split()) < 2
         write = "write mount = DEVICE DIRECTORY" if is_half else f"write {meant} = {item.value}"

@@ -23,15 +23,16 @@ _FLAGS: Final = {"yes": True, "true": True, "on": True, "no": False, "false": Fa
 
 def with_placement(group: Group, items: Mapping[str, Item], builder: Builder) -> Group:
     """Return the group with the options that name no other service."""
-    optional = _flag(items.get("optional"), builder, default=False)
+    optional = flag(items.get("optional"), builder, default=False)
     if optional and "with" not in items:
         what, write = "optional applies only to a service that runs with another", "add 'with = SERVICE'"
         builder.problems.error(items["optional"].where, what, f"{write}, or remove the line")
-    enabled = _flag(items.get("enabled"), builder, default=True)
+    enabled = flag(items.get("enabled"), builder, default=True)
     return replace(group, optional=optional, enabled=enabled, failback=_delay(items.get("failback"), builder))
 
 
-def _flag(item: Item | None, builder: Builder, *, default: bool) -> bool:
+def flag(item: Item | None, builder: Builder, *, default: bool) -> bool:
+    """Parse yes or no. Return `default` if the line is absent or invalid."""
     if item is not None and item.value.lower() not in _FLAGS:
         builder.problems.error(item.where, f"{item.key}: invalid value {item.value!r}", "write yes or no")
     return default if item is None else _FLAGS.get(item.value.lower(), default)

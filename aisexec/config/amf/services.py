@@ -16,14 +16,15 @@ from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
 from aisexec.config.amf.local_checks import check_addresses, check_command, check_on_this_node
 from aisexec.config.amf.node_checks import node_checks_of
-from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, with_placement
+from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, flag, with_placement
 from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
 
 SERVICE_KEYS: Final = (
-    "nodes", "copies", "cleanup", "with", "after", "node_checks", *PLACEMENT_KEYS, *HOOK_KEYS,
+    "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", *PLACEMENT_KEYS,
+    *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -61,7 +62,7 @@ def add_service(block: Block, builder: Builder) -> None:
         steps = _shared(steps, copies, items["copies"], name, builder)
         if not steps:
             return
-    components = _named(steps)
+    components = _with_probe(_named(steps), items.get("address_probe"), builder)
     check_notified(block, components, builder)
     active = copies if promoted == 1 else promoted
     redundancy = Redundancy.TWO_N if active == 1 else Redundancy.N_WAY_ACTIVE
@@ -82,6 +83,19 @@ def add_service(block: Block, builder: Builder) -> None:
     builder.add(
         group, [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes], instances
     )
+
+
+def _with_probe(components: list[Component], item: Item | None, builder: Builder) -> list[Component]:
+    """Apply `address_probe` to the virtual IPs among a service's components."""
+    if item is None:
+        return components
+    if not any(one.kind is Kind.ADDRESS for one in components):
+        builder.problems.error(item.where, "'address_probe' without an 'address'", "remove it")
+    elif not flag(item, builder, default=True):
+        what = "address_probe = no: the virtual IP is added even if another host has it"
+        builder.problems.warning(item.where, what, "keep this only if the network itself answers for it")
+        return [replace(one, probes=False) if one.kind is Kind.ADDRESS else one for one in components]
+    return components
 
 
 def _instance(name: str, application: str, components: Sequence[Component], active: int) -> Instance:

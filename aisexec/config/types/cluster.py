@@ -314,12 +314,16 @@ class Component(Described):
         """True if the agent is told of the starts, stops and role changes of its copies."""
         return dict(self.env).get(f"{META}notify", "true" if self.promotes else "false") == "true"
     check_options: CheckOptions = added(DEFAULT_CHECK_OPTIONS)  # noqa: RUF009
+    probes: bool = added(True)
+    """False if a virtual IP is added without a probe for a duplicate."""
 
     @property
     def setup(self) -> Component:
         """The component without its check. A running component is restarted only if this changes."""
         recovery = Recovery.COMPONENT_RESTART if self.kind is Kind.ADDRESS else self.recovery
-        return replace(self, check=None, check_options=DEFAULT_CHECK_OPTIONS, timeouts=(), recovery=recovery)
+        return replace(
+            self, check=None, check_options=DEFAULT_CHECK_OPTIONS, timeouts=(), recovery=recovery, probes=True
+        )
 
     @property
     def is_dlm(self) -> bool:

@@ -508,7 +508,9 @@ class SimulatedPrograms:
 
         self._soon(watched)
 
-    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
         def add() -> None:
             self._record_start(component, 0)
             self._emit(Addressed(number, ""))

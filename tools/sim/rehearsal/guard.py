@@ -241,10 +241,12 @@ class RehearsedPrograms(SimulatedPrograms):
         self._stage.changed()
         self._after(min(seconds, timeout), stopped)
 
-    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
         """Add an address after the time it takes to probe for a duplicate."""
         self._after(
-            ADDRESS_TIME,
+            ADDRESS_TIME if probes else 0.0,
             lambda: super(RehearsedPrograms, self).add_address(number, component, address, device),
         )
 
