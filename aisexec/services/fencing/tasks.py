@@ -64,8 +64,9 @@ def problem_of(device: Device, result: Ran, expected: int = 0) -> str:
     if expected == IS_OFF and has_status(result, IS_ON):
         state = "powered on" if device.cuts_power else "connected"
         return f"{device.label} reports that the node is still {state}"
-    if result.timed_out and result.output != HUNG_BEFORE_EXEC:
-        return f"{device.label} timed out after {device.timeout:g} s"
+    if result.timed_out:
+        why = f": {result.output}" if result.output == HUNG_BEFORE_EXEC else ""
+        return f"{device.label} timed out after {device.timeout:g} s{why}"
     return f"{device.label} {describe_failure(result._replace(output=device.clean_output(result.output)))}"
 
 

@@ -23,6 +23,7 @@ from aisexec.services.base.programs import (
     Started,
     Stopped,
 )
+from aisexec_guard.protocol import Start, StartTimeout
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
@@ -66,6 +67,15 @@ def service(tmp_path):
 
 def shell(script, **more):
     return Command(("/bin/sh", "-c", script, *more.pop("words", ())), {"WHO": "web"}, **more)
+
+
+def test_guard_gets_the_timeout_before_each_start(service, monkeypatch):
+    sent = []
+    with monkeypatch.context() as patch:
+        patch.setattr(service.programs, "_send", sent.append)
+        service.programs.start(1, "web", shell("true", start_timeout=7.0))
+    assert [type(request) for request in sent] == [StartTimeout, Start]
+    assert sent[0].seconds == 7.0
 
 
 def test_run_start_and_stop(service):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import pickle
+import sys
 import typing
 from inspect import signature
 from typing import Any
@@ -70,7 +71,7 @@ def test_rejects_the_same_misuse(values: tuple[int, ...], named: dict[str, int])
         with pytest.raises(TypeError):
             kind(*values, **named)
     for kind in PAIR:
-        with pytest.raises(ValueError if kind is Typings else TypeError):
+        with pytest.raises(ValueError if kind is Typings and sys.version_info < (3, 13) else TypeError):
             kind(1)._replace(three=3)
         with pytest.raises(AttributeError):
             kind(1).one = 2

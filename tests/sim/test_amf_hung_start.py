@@ -1,0 +1,39 @@
+"""Tests what the operator sees of a process that hangs before its program is executed."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Ran, Started, describe_failure
+from aisexec.services.failover.amf.drivers.ocf import describe_result
+from aisexec.services.fencing.fence_topology import Device
+from aisexec.services.fencing.tasks import problem_of
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from tests.harness.failover import Failover
+
+
+@pytest.mark.tier("ci")
+def test_program_gets_its_start_timeout_and_moves_if_it_hangs_before_exec(monkeypatch):
+    start, timeouts = SimulatedPrograms.start, []
+
+    def hang_once(self, number, component, command):
+        timeouts.append(command.start_timeout)
+        if len(timeouts) == 1:
+            self._soon(lambda: self._emit(Started(number, HUNG_BEFORE_EXEC)))
+        else:
+            start(self, number, component, command)
+
+    monkeypatch.setattr(SimulatedPrograms, "start", hang_once)
+    cluster = Failover("service web {\n run = /bin/web\n start = 7s\n}\n").start()
+    assert cluster.runs("web", "beta")
+    assert timeouts == [7.0, 7.0]
+
+
+def test_only_a_hang_before_exec_is_added_to_a_timeout():
+    hung, slow = (Ran(1, -signal.SIGKILL, True, output) for output in (HUNG_BEFORE_EXEC, "secret"))
+    device = Device("power", "alpha", ("fence", "the"), None, 2.0)
+    for describe in (describe_failure, describe_result, lambda result: problem_of(device, result)):
+        assert "timed out" in describe(slow)
+        assert describe(hung) == f"{describe(slow)}: {HUNG_BEFORE_EXEC}"
