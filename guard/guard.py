@@ -345,7 +345,9 @@ class Guard:
                 held.released(component)
             self._send(Stopped(request.number, (problem or ip_error)[:TEXT_MAX]))
 
-        self._cleanups.run(component, request.timeout, stop_processes)
+        # The executive does not know the timeout of a component that amf.conf has lost or changed.
+        timeout = max(request.timeout, self._record.cleanup_timeout(component, default=0.0))
+        self._cleanups.run(component, timeout, stop_processes)
 
     def _unwatch(self, request: Unwatch) -> None:
         self._watches.remove(request)

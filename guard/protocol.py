@@ -31,7 +31,7 @@ HUNG_BEFORE_EXEC: Final = (
 )
 """The output of a command that has timed out without having been executed."""
 DECLARED_TIMEOUT: Final = "OCF_RESKEY_CRM_meta_timeout"
-"""The variable that tells an OCF agent how many milliseconds its action may take."""
+"""The variable that tells an OCF agent, and the guard, how many milliseconds a stop command may take."""
 HANDOVER_TIMEOUT: Final = 30.0
 """The seconds for which HandOver is kept. After that, an operator may take the node for being off."""
 VERSION: Final = 1
@@ -259,6 +259,24 @@ class Notification(NamedTuple):
     """The time of the event, in nanoseconds since 1970."""
     timestamp_format: str = ""
     """The format in which the command gets `time` as CRM_alert_timestamp. Empty omits the variable."""
+
+
+STOPPER: Final = "aisexec-stopper"
+"""Stands for the program in stopper.py at the start of a cleanup command. The executive replaces it."""
+STOP_SETTINGS: Final = "AISEXEC_STOP"
+"""The variable in which the stopper gets StopSettings as a JSON object."""
+
+
+class StopSettings(NamedTuple):
+    """How the stopper runs a program's stop command. The fields with the names of those in Run mean the same.
+    """
+
+    env: dict[str, str]
+    user: str
+    directory: str
+    limits: dict[str, list[int]]
+    is_strict: bool
+    """If False, the command also fails when nothing runs, so its exit status is ignored."""
 
 
 # Reports from the guard.

@@ -75,13 +75,15 @@ class Record:
             json.dump(members, file)
         new.replace(self._path)
 
-    def cleanup_timeout(self, component: str) -> float:
-        """Return the seconds that a component's cleanup command may take.
+    def cleanup_timeout(self, component: str, default: float | None = None) -> float:
+        """Return the seconds that a component's cleanup command may take, or `default` if it declares none.
 
         An agent plans with the time that it is told: VirtualDomain destroys a guest just before it is over.
         """
         declared = self.cleanups[component][1].get(DECLARED_TIMEOUT, "") if component in self.cleanups else ""
-        return int(declared) / 1000 if declared.isdecimal() and int(declared) else CLEANUP_TIMEOUT
+        if declared.isdecimal() and int(declared):
+            return int(declared) / 1000
+        return CLEANUP_TIMEOUT if default is None else default
 
     @property
     def has_waiter(self) -> bool:

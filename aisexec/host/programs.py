@@ -33,7 +33,7 @@ from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.executives import find_guard
 from aisexec_guard.handles import ProcessHandle
 from aisexec_guard.launch import launch
-from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, Request
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
 """A guard that does not answer for this many seconds is considered hung and is replaced within the lease.
@@ -307,7 +307,7 @@ class GuardedPrograms:
         if isinstance(report, protocol.Notice):
             # An older guard rejects newer requests, which is harmless because nothing waits for its answer.
             priority = LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE
-            self._log(priority, without_wrappers(report.text))
+            self._log(priority, _readable(report.text))
             return
         self._unanswered = None
         if isinstance(report, protocol.Alive):
@@ -330,7 +330,7 @@ class GuardedPrograms:
             why, self._lost_because = self._lost_because, ""
             report = protocol.Clean(why or report.reason)
         if isinstance(report, protocol.Stopped):
-            report = report._replace(problem=without_wrappers(report.problem))
+            report = report._replace(problem=_readable(report.problem))
         self._deliver(report)
 
     def _resume(self, report: protocol.AllHeld) -> None:
@@ -488,7 +488,16 @@ def _slept(clock: Callable[[], float]) -> float:
 
 def _parts(command: Command) -> tuple[list[str], dict[str, str], list[str]]:
     argv = launch("notifier") if command.argv == (NOTIFIER,) else _installed(command.argv)
-    return argv, dict(command.env), _installed(command.ending)
+    is_for_stopper = command.ending[:1] == (STOPPER,)
+    ending = launch("stopper", *command.ending[1:]) if is_for_stopper else _installed(command.ending)
+    return argv, dict(command.env), ending
+
+
+def _readable(text: str) -> str:
+    """Return a text from the guard with the commands as amf.conf has them."""
+    if "aisexec_guard.stopper" in text:
+        text = text.replace(" ".join(launch("stopper", "")), "")
+    return without_wrappers(text)
 
 
 def _installed(argv: Sequence[str]) -> list[str]:

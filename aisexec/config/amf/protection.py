@@ -10,6 +10,7 @@ from aisexec.config.model import Quorum
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
 from aisexec.config.types.cluster import Cluster, Kind
+from aisexec.config.types.stop_time import command_timeout
 
 
 def _has_watchdog(root: Values) -> bool:
@@ -41,9 +42,9 @@ def unprotected_services(root: Values, cluster: Cluster) -> Iterator[str]:
         exposed = [unit.node for unit in units if unit.nodeid and unit.nodeid not in fenced]
         if not exposed or len(units) < 2 or (len(group.instances) == 1 and not group.active):
             continue
-        kinds = {one.kind for unit in units for one in unit.components}
+        steps = (one for unit in units for one in unit.components if one.kind is not Kind.CLEANUP)
         risk = "may run twice if its node freezes"
-        if not kinds.isdisjoint((Kind.AGENT, Kind.COMMANDS)):
+        if any(one.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(one) for one in steps):
             risk = "may run twice if its node freezes, or is isolated and fails to stop it"
         yield f"{group.label} (on {', '.join(exposed)}) {risk}"
 

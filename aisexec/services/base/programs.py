@@ -14,6 +14,8 @@ from typing import Final, NamedTuple, Protocol
 from aisexec_guard.protocol import DECLARED_TIMEOUT as DECLARED_TIMEOUT
 from aisexec_guard.protocol import HANDOVER_TIMEOUT as HANDOVER_TIMEOUT
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC as HUNG_BEFORE_EXEC
+from aisexec_guard.protocol import STOP_SETTINGS as STOP_SETTINGS
+from aisexec_guard.protocol import STOPPER as STOPPER
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
 from aisexec_guard.protocol import Clean as Clean
@@ -25,6 +27,7 @@ from aisexec_guard.protocol import Ran as Ran
 from aisexec_guard.protocol import Started as Started
 from aisexec_guard.protocol import StopFailed as StopFailed
 from aisexec_guard.protocol import Stopped as Stopped
+from aisexec_guard.protocol import StopSettings as StopSettings
 from aisexec_guard.protocol import Watched as Watched
 
 RELEASE_WITHOUT_HANDOVER: Final = "1.4.0"
@@ -162,7 +165,7 @@ class Programs(Protocol):
     def lease(self, until: float, *, outlives: bool = False) -> None:
         """Let components run until `until`. After that the guard stops them itself and sends `Clean`.
 
-        An agent's stop action gets its timeout. If it fails, `StopFailed` comes instead, after each attempt.
+        Each `ending` gets its timeout. If one fails, `StopFailed` comes instead, after each attempt.
         With `outlives`, kept components keep running even if the daemon exits.
         """
 

@@ -14,6 +14,7 @@ from aisexec.services.base.programs import (
     DECLARED_TIMEOUT,
     HANDOVER_TIMEOUT,
     RELEASE_WITHOUT_HANDOVER,
+    STOPPER,
     UNKNOWN_STATUS,
     Addressed,
     Clean,
@@ -31,6 +32,7 @@ from aisexec.services.base.programs import (
     Stopped,
     Watched,
 )
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.failover.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec.version import VERSION
@@ -64,6 +66,10 @@ MAINTENANCE_GRACE_TIME: Final = 1.0
 
 SA_AWARE_COMMAND: Final = "/bin/member"
 """The command of an SA-aware component. Starting it launches a simulated client that registers."""
+
+RUN_CONTAINER: Final = ("/bin/container", "run")
+STOP_CONTAINER: Final = ("/bin/container", "stop")
+"""The commands of a workload that outlives its process. Only its stop command or a power loss ends it."""
 
 
 class World(Protocol):
@@ -155,7 +161,11 @@ class SimulatedPrograms:
         self._ending_since: dict[str, float] = {}
         """The time when each service began to stop, unless it has been started since."""
         self._stop_timeouts: dict[str, float] = {}
-        """The timeout that each agent's stop action has been recorded with."""
+        """The timeout that each stop action or stop command has been recorded with."""
+        self.containers: set[str] = set()
+        """The components whose container runs, whether or not the guard holds its client."""
+        self._container_stops: set[str] = set()
+        """The components for which the guard knows the command that stops the container."""
         self._lingering: dict[str, object] = {}
         """The agents that are still stopping since the lease has expired, each with a token for its timer."""
         self._failed_stops: set[str] = set()
@@ -352,6 +362,8 @@ class SimulatedPrograms:
             self._kept.clear()
         if how == "lost":
             self._by_force, self._handed_over = True, ""
+            for component in sorted(self.containers):
+                self._stop_container(component)
             self._end_all()
             self._by_force, self._maintained_since = False, None
         else:
@@ -404,7 +416,7 @@ class SimulatedPrograms:
             return
         if command.ending:
             self._freezer.unfreezable.add(component)
-        self._note_stop_timeout(component, command)
+        self._note_ending(component, command)
 
         def run() -> None:
             if (answer := self.health.answer(component, command.argv)) is not None:
@@ -419,7 +431,10 @@ class SimulatedPrograms:
                 status, output = self._agents.act(component, command)
                 self._emit(Ran(number, status, False, output))
                 return
-            if command.keeps or command.last:
+            if command.argv == STOP_CONTAINER:
+                self._stop_container(component.removeprefix("copies="))
+            is_cleanup_step = command.last and command.ending[0] not in (STOPPER, *NO_OPERATION)
+            if command.keeps or is_cleanup_step:
                 self._record_start(component, 0)
             if command.argv[:2] == START_UNIT:
                 self._units.add(component)
@@ -427,9 +442,20 @@ class SimulatedPrograms:
 
         self._soon(run)
 
-    def _note_stop_timeout(self, component: str, command: Command) -> None:
-        if command.keeps and DECLARED_TIMEOUT in command.env:
+    def _note_ending(self, component: str, command: Command) -> None:
+        if not command.ending:
+            return
+        if DECLARED_TIMEOUT in command.env:
             self._stop_timeouts[component] = int(command.env[DECLARED_TIMEOUT]) / 1000
+        self._container_stops.discard(component)
+        if command.ending == (STOPPER, *STOP_CONTAINER):
+            self._container_stops.add(component)
+
+    def _stop_container(self, component: str) -> None:
+        """End a container. If the guard holds its client, the end is recorded with that of the client."""
+        if component in self.containers and component not in self._held:
+            self._record("ended", component)
+        self.containers.discard(component)
 
     def _ask_systemd(self, component: str, argv: tuple[str, ...]) -> tuple[int, bool, str] | None:
         """Answer a systemctl query, or a stop of a unit started at boot. Return None for other commands."""
@@ -469,6 +495,8 @@ class SimulatedPrograms:
     def start(self, number: int, component: str, command: Command) -> None:
         def start() -> None:
             self._record_start(component, number)
+            if command.argv == RUN_CONTAINER and component in self._held:
+                self.containers.add(component)
             self._emit(Started(number, ""))
             if command.argv[0] == SA_AWARE_COMMAND and component in self._held:
                 self._node.clients.launch(component)
@@ -657,7 +685,9 @@ class SimulatedPrograms:
             return  # the stop action is still running
         self._lingering.pop(component, None)
         self._failed_stops.discard(component)
-        if self._held.pop(component, None) is not None:
+        if how or component in self._container_stops:
+            self.containers.discard(component)
+        if self._held.pop(component, None) is not None and component not in self.containers:
             if not how and not self._may_end(component):
                 how = (IN_MAINTENANCE,)
             self._agents.on_stopped(component)

@@ -141,7 +141,7 @@ class RehearsedPrograms(SimulatedPrograms):
         if component not in self._components:  # the search for strays finds nothing
             super().run(number, component, command, timeout)
             return
-        self._note_stop_timeout(component, command)
+        self._note_ending(component, command)
         about, argv = self._components[component], command.argv
         behaviour = self._stage.behaviour(component)
         if argv[:1] == ("env",):  # an agent's start or stop
@@ -151,7 +151,8 @@ class RehearsedPrograms(SimulatedPrograms):
         elif about.check is not None and argv == about.check.argv:
             self._check(number, component, behaviour, timeout)
         elif argv == about.terminate:
-            self._end_by_command(number, component, behaviour.stop, timeout)
+            seconds = behaviour.stop if self.runs(component) else CHECK_TIME
+            self._end_by_command(number, component, seconds, timeout)
         elif argv == about.cleanup:
             self._end_by_command(number, component, CHECK_TIME, timeout)
         else:
@@ -159,7 +160,7 @@ class RehearsedPrograms(SimulatedPrograms):
 
     def _note(self, number: int, component: str, command: Command) -> None:
         def ran() -> None:
-            if command.last:
+            if command.last and self._components[component].kind is not Kind.PROGRAM:
                 self._record_start(component, 0)
             self._emit(Ran(number, 0, False, ""))
 

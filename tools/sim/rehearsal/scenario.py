@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from aisexec.config.types.cluster import Kind
+from aisexec.config.types.stop_time import agents_of, command_timeout
 from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
 from aisexec_tools.sim.cluster.run import Result
 from aisexec_tools.sim.plans.plan import Plan
@@ -103,8 +103,11 @@ class Run:
     @property
     def _recovery_timeout(self) -> float:
         units = self.model.services.units
-        agents = ([one for one in unit.components if one.kind is Kind.AGENT] for unit in units)
-        stops = (sum(one.times.terminate or STOP_TIMEOUT for one in listed) for listed in agents)
+        stops = (
+            sum(one.times.terminate or STOP_TIMEOUT for one in agents_of(unit))
+            + sum(map(command_timeout, unit.components))
+            for unit in units
+        )
         return RECOVERY_TIMEOUT + LEASES * self.model.lease + max(stops, default=0.0)
 
     def outcome(self) -> Outcome:

@@ -24,7 +24,7 @@ from aisexec.config.types.cluster import (
     Unit,
 )
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec_tools.sim.cluster.programs import SA_AWARE_COMMAND
+from aisexec_tools.sim.cluster.programs import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
     FOLLOWER,
     HOSTS,
@@ -64,13 +64,16 @@ timeouts of `four` are longer than a run.
 EDITED = ("six", "seven")
 """The names of an extra service that only some editions of amf.conf contain."""
 
+PROGRAM = Component("program", Kind.PROGRAM, instantiate=("/bin/program",))
+CONTAINER = replace(PROGRAM, instantiate=RUN_CONTAINER, terminate=STOP_CONTAINER, times=Times(terminate=0.5))
+
 EXTRAS = {
     "first": None,
-    "added": (EDITED[0], "/bin/program"),
-    "changed": (EDITED[0], "/bin/other"),
-    "renamed": (EDITED[1], "/bin/program"),
+    "added": (EDITED[0], PROGRAM),
+    "changed": (EDITED[0], CONTAINER),
+    "renamed": (EDITED[1], PROGRAM),
 }
-"""The editions of amf.conf that differ in an extra service, with its name and command in each."""
+"""The editions of amf.conf that differ in an extra service, with its name and component in each."""
 
 CHECKED = "checked"
 """The edition in which the extra service has NODE_CHECK."""
@@ -107,7 +110,7 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
     program = Component("program", Kind.PROGRAM, instantiate=("/bin/program",))
     checked = replace(program, check=Check("check", ("/bin/check",), period=0.5, duration=0.2))
     cluster = Cluster(digest=1, startup=1.0, nodes=listed)
-    cleanup = Component("cleanup", Kind.CLEANUP, cleanup=("/bin/clean",))
+    cleanup = Component("cleanup", Kind.CLEANUP, cleanup=("/bin/clean",), times=Times(cleanup=0.1))
     disk = Component("mount", Kind.MOUNT, mount=("/dev/disk", "/srv", "", ""))
     cluster = with_service(cluster, "one", listed, (cleanup, disk, address, program))
     cluster = with_service(cluster, "two", listed[::-1], (checked, replace(program, name="user")))
@@ -146,8 +149,7 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
         last = replace(cluster.groups[-1], node_checks=(NODE_CHECK,))
         cluster = replace(cluster, groups=(*cluster.groups[:-1], last))
     elif (more := EXTRAS[edition]) is not None:
-        program = Component("program", Kind.PROGRAM, instantiate=(more[1],))
-        cluster = with_service(cluster, more[0], cluster.nodes, (program,))
+        cluster = with_service(cluster, more[0], cluster.nodes, (more[1],))
     return replace(options, amf=cluster)
 
 

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.drivers.mount import MountDriver
+from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.serial_actions import SerialActions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health import observer
@@ -231,6 +232,11 @@ def _amf_never_certain() -> Patches:
 @mutation("amf-stop-not-awaited", "a takeover does not wait for a lost node's agents", "failover replicas")
 def _amf_stop_not_awaited() -> Patches:
     return [(StopTimes, "stages", lambda self, nodeid: (0.0, 0.0)), (StopTimes, "of_unit", lambda *_: 0.0)]
+
+
+@mutation("amf-only-client-killed", "the guard does not learn a program's stop command", "one active")
+def _amf_only_client_killed() -> Patches:
+    return [(ProgramDriver, "take_over", lambda self, component: iter(()))]
 
 
 @mutation("amf-watchdog-always-fed", "a node feeds its watchdog without a lease", "failover replicas")

@@ -82,7 +82,7 @@ class StopTimes:
         return self._of_nodes[nodeid]
 
     def stages(self, nodeid: int) -> tuple[float, float]:
-        """Return the seconds for a node's ordinary agents, and for the storage agents that stop last."""
+        """Return the seconds for a node's ordinary stops, and for those that the guard runs last."""
         table = self._status.table
         return node_stop_stages(table.cluster, table.ties.needed, nodeid, self._timeout)
 

@@ -1,4 +1,4 @@
-"""The driver for components that are processes or are controlled by commands, and the base of all drivers.
+"""The driver for components that are controlled by commands, and the base of all drivers.
 
 Methods that return `Steps` are coroutines. Unless documented otherwise, their result is the reason for a
 failure, or an empty string on success.
@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Check, Component, Kind, Times
+from aisexec.config.types.stop_time import command_timeout
 from aisexec.config.types.wrappers import UNLESS_MISSING
-from aisexec.services.base.programs import Command, Ran, describe_failure
+from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.systemd import is_inconclusive
@@ -26,7 +27,7 @@ REGISTRATION_POLL_INTERVAL: Final = 0.05
 
 
 class ProcessDriver:
-    """Starts, checks and stops a unit's programs, command-controlled components and cleanup commands."""
+    """Starts, checks and stops a unit's command-controlled components and cleanup commands."""
 
     def __init__(self, env: UnitEnvironment) -> None:
         self._env = env
@@ -50,18 +51,25 @@ class ProcessDriver:
         """Tell the guard how to stop a component that already runs, in case its start fails early."""
         return self._run(component, NO_OPERATION, component.times.instantiate)
 
+    def readopt(self, component: Component) -> Steps:
+        """Resume the control of a component that an earlier daemon started."""
+        yield from ()
+
     def stop(self, component: Component) -> Steps:
         """Run a component's stop commands, then have the guard kill whatever is left of it."""
         self._unwatch(component)
-        asked = False
         if component.kind is not Kind.CLEANUP:  # the guard itself runs a cleanup step's command
-            asked = (yield from self._run_stop_commands(component)) and component.kind is Kind.PROGRAM
-        return (yield from self._stop_by_guard(component, self.effective(component).times, asked=asked))
+            yield from self._run_stop_commands(component)
+        return (yield from self._stop_by_guard(component, self.effective(component).times))
 
     def stop_outdated(self, component: Component) -> Steps:
         """Stop a component that was started under another configuration, the way the guard recorded."""
         self._unwatch(component)
         return (yield from self._stop_by_guard(component, component.times))
+
+    def stop_command(self, component: Component) -> Command:
+        """Return the command that stops whatever is left of a component that has a `command_timeout`."""
+        return self._command(component, component.cleanup or component.terminate)
 
     def check_command(self, component: Component, check: Check) -> Command:
         """Return the command for a component's periodic check."""
@@ -168,6 +176,8 @@ class ProcessDriver:
         stop = component.cleanup or (() if component.kind is Kind.PROGRAM else component.terminate)
         if component.systemd_unit and stop:
             stop = (*UNLESS_MISSING, *stop)
+        elif stop:
+            variables |= declared_timeout(component)
         identity = component.user, component.directory, component.limits
         return Command(argv, variables, stop, keeps, True, *identity, last=keeps and component.carries)
 
@@ -176,6 +186,11 @@ class ProcessDriver:
     ) -> Steps:
         result = yield from self._env.run(component, self._command(component, argv, keeps=keeps), timeout)
         return _problem(argv, result)
+
+
+def declared_timeout(component: Component) -> dict[str, str]:
+    """Return the variable that makes the guard allow a stop command the time for which other nodes wait."""
+    return {DECLARED_TIMEOUT: str(round(command_timeout(component) * 1000))}
 
 
 def _problem(argv: tuple[str, ...], result: Ran) -> str:

@@ -3,6 +3,9 @@
 A node looks for strays once, when its guard starts with nothing running. The node stops all strays before it
 reports itself idle. A stray that cannot be stopped is reported as active on this node. The guard
 remembers it for the next daemon.
+
+Nothing can be asked about a step that has only a stop command: its check may reach another node's copy. So
+the command is run in any case. It may fail because there is nothing to stop, and only its timeout counts.
 """
 
 from __future__ import annotations
@@ -14,7 +17,8 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec.config.types.cluster import Component, Kind
-from aisexec.services.base.programs import Command, Ran
+from aisexec.config.types.stop_time import command_timeout
+from aisexec.services.base.programs import Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
 from aisexec.services.failover.amf.drivers.dispatcher import Handler
@@ -23,7 +27,7 @@ from aisexec.services.failover.amf.drivers.ocf import Action
 from aisexec.services.failover.amf.drivers.systemd import SHOW_ACTIVE_STATE, STOPPED_STATES
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
-from aisexec.totem.types import LOG_ERR, LOG_WARNING
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
 PROBE_TIMEOUT: Final = 30.0
 
@@ -86,7 +90,7 @@ class Strays:
         return not self._open_queries and len(self.stuck) == len(self._strays)
 
     def search(self, components: Iterable[tuple[Component, AgentDriver]]) -> None:
-        """Check which of these components already run. Only OCF resources and systemd units are probed."""
+        """Probe the OCF resources and systemd units among these components, and run the stop commands."""
         units = []
         for component, agent in components:
             if component.kind is Kind.AGENT:
@@ -96,6 +100,9 @@ class Strays:
                 self._run(partial(self._on_event, stray), component.name, probe, timeout)
             elif component.systemd_unit:
                 units.append(_Stray(component, agent, StrayState.PROBING))
+            elif command_timeout(component) and not (component.aware or component.kind is Kind.CLEANUP):
+                stray = self._strays[component.name] = _Stray(component, agent, StrayState.STOPPING)
+                self._stop(stray)
         for first in range(0, len(units), UNITS_PER_QUERY):
             batch = units[first : first + UNITS_PER_QUERY]
             query = Command((*SHOW_ACTIVE_STATE, *(one.component.systemd_unit for one in batch)), {})
@@ -141,6 +148,8 @@ class Strays:
         command, timeout = Command(component.terminate, {}), component.times.terminate or ocf.STOP_TIMEOUT
         if component.kind is Kind.AGENT:
             command = stray.agent.stop_remains_command(component, timeout)
+        elif command_timeout(component):
+            command, timeout = stray.agent.stop_command(component), command_timeout(component)
         self._run(partial(self._on_event, stray), component.name, command, timeout)
 
     def _on_event(self, stray: _Stray, event: Any) -> None:
@@ -150,9 +159,12 @@ class Strays:
             self._stop(stray)
         elif stray.state is StrayState.PROBING and event.status not in (ocf.NOT_RUNNING, *ocf.HARD_ERRORS):
             self._on_found(stray)
-        elif stray.state is not StrayState.PROBING and (event.status or event.timed_out):
-            self._on_stop_failed(stray, event.output)
+        elif stray.state is not StrayState.PROBING and _has_failed(stray.component, event):
+            self._on_stop_failed(stray, event.output or f"its stop command {describe_failure(event)}")
         else:
+            if event.status and command_timeout(stray.component):
+                name, failure = short_name(stray.component.name), describe_failure(event)
+                self._host.context.log(LOG_NOTICE, f"Assuming that {name} does not run: its stop {failure}")
             self.forget(stray.component.name)
             self._on_changed()
 
@@ -176,3 +188,7 @@ class Strays:
         number = self._host.dispatcher.register(on_answer)
         self._unanswered[number] = timeout
         self._host.programs.run(number, f"copies={name}", command, timeout)
+
+
+def _has_failed(component: Component, stop: Ran) -> bool:
+    return stop.timed_out or bool(stop.status and not command_timeout(component))

@@ -15,6 +15,7 @@ from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode, UnitEnvironment
 from aisexec.services.failover.amf.drivers.mount import MountDriver
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
+from aisexec.services.failover.amf.drivers.program import ProgramDriver
 from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
 from aisexec.services.failover.amf.messages import RunningUnit
 from aisexec.services.failover.amf.runner.checks import Checks
@@ -78,6 +79,7 @@ class LocalUnit:
         self.agent = AgentDriver(env)
         self.proxied = ProxiedDriver(env, self.csis)
         self.drivers: Mapping[Kind, ProcessDriver] = dict.fromkeys(Kind, ProcessDriver(env)) | {
+            Kind.PROGRAM: ProgramDriver(env),
             Kind.AGENT: self.agent,
             Kind.ADDRESS: AddressDriver(env),
             Kind.MOUNT: MountDriver(env),

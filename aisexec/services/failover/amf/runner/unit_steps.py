@@ -132,8 +132,7 @@ class UnitSteps:
     def readopt(self, component: Component) -> Steps:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
-            if component.kind is Kind.AGENT:
-                yield from self._unit.agent.readopt(component)
+            yield from self._unit.drivers[component.kind].readopt(component)
             self._keep_across_restart(component)  # the guard may have the key of release 1.3.4
             self._unit.checks.start(component)
 

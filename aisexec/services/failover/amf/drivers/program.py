@@ -1,0 +1,91 @@
+"""The driver for programs. One with a stop command may be only the client of its workload, like docker run.
+
+Killing such a program proves nothing, so the guard knows the command for as long as the workload may run.
+
+Many stop commands fail when there is nothing to stop, as after a crash of their program. So the command runs
+before each start, and its exit status counts later only if it has succeeded then. A timeout always counts.
+"""
+
+from __future__ import annotations
+
+import json
+
+from aisexec.config.types.cluster import Component
+from aisexec.services.base.programs import (
+    RELEASE_WITHOUT_HANDOVER,
+    STOP_SETTINGS,
+    STOPPER,
+    Command,
+    StopSettings,
+    describe_failure,
+)
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION, ProcessDriver, declared_timeout
+from aisexec.services.failover.amf.names import short_name
+from aisexec.totem.types import LOG_WARNING
+
+
+class ProgramDriver(ProcessDriver):
+    """Starts and stops a unit's programs."""
+
+    def __init__(self, env: UnitEnvironment) -> None:
+        super().__init__(env)
+        self._is_strict: dict[str, bool] = {}
+        """Whether the stop command has succeeded before the latest start, by component name."""
+
+    def start(self, component: Component) -> Steps:
+        """Stop any remains of the workload, give the guard the stop command, and start the program."""
+        if component.terminate:
+            command = self.stop_command(component)
+            result = yield from self._env.run(component, command, component.times.terminate)
+            if result.timed_out:
+                return "its stop command, which runs before each start, timed out"
+            self._is_strict[component.name] = not result.status
+            if result.status:
+                text = (
+                    f"{short_name(component.name)} of {component.name.rpartition('=')[2]}: its stop command "
+                    f"{describe_failure(result)}. Make it succeed when nothing runs, or a failed stop goes "
+                    "unnoticed"
+                )
+                self._env.host.context.log(LOG_WARNING, text)
+            yield from self.take_over(component)
+        return (yield from super().start(component))
+
+    def take_over(self, component: Component) -> Steps:
+        if not component.terminate:
+            return (yield from super().take_over(component))
+        command = self.stop_command(component)
+        limits = {name: [soft, hard] for name, soft, hard in command.limits}
+        is_strict = self._is_strict.get(component.name, False)
+        settings = StopSettings(dict(command.env), command.user, command.directory, limits, is_strict)
+        variables = {STOP_SETTINGS: json.dumps(settings._asdict()), **declared_timeout(component)}
+        return (yield from self._record(component, (STOPPER, *command.argv), variables))
+
+    def readopt(self, component: Component) -> Steps:
+        """Give the guard the stop command, if a daemon of release 1.4.0 may have started the program."""
+        if component.terminate and self._env.host.programs.guard_release() in ("", RELEASE_WITHOUT_HANDOVER):
+            yield from self.take_over(component)
+
+    def stop(self, component: Component) -> Steps:
+        if not component.terminate:
+            return (yield from super().stop(component))
+        self._unwatch(component)
+        times, context = component.times, self._env.host.context
+        if not (yield from self._run_stop_commands(component)):
+            # The guard repeats the command and then kills the program, which may be what the command hung on.
+            problem = yield from self._stop_by_guard(component, times)
+            return problem and (yield from self._stop_by_guard(component, times))
+        yield from self._record(component, NO_OPERATION, {})  # asking twice makes some programs abort
+        deadline = context.now + times.terminate
+        problem = yield from self._stop_by_guard(component, times, asked=True)
+        if not problem and context.now < deadline:
+            return ""
+        # The program had to be killed. It may have created its workload only after the command had run.
+        yield from self.take_over(component)
+        return (yield from self._stop_by_guard(component, times))
+
+    def _record(self, component: Component, ending: tuple[str, ...], variables: dict[str, str]) -> Steps:
+        """Replace the command that the guard runs when it stops the component."""
+        command = Command(NO_OPERATION, variables, ending, keeps=False, last=component.carries)
+        return self._env.run(component, command, component.times.instantiate)
