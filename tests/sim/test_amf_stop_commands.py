@@ -1,0 +1,90 @@
+"""Stop and cleanup commands: the guard runs them when the lease ends, and the takeover waits for them."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.plans.mutations import MUTATIONS
+from tests.harness.failover import NAMES, Failover
+from tests.sim.test_amf_stops import FENCE
+
+pytestmark = pytest.mark.tier("ci")
+
+SERVICES = """
+service web {
+    run = /bin/container run
+    stop = /bin/container stop
+    stop = 4s
+}
+service plain {
+    run = /bin/program
+}
+"""
+
+
+def containers(cluster):
+    return [name for name in NAMES[: cluster.count] if cluster.node(name).guard.containers]
+
+
+def started(keys=()):
+    cluster = Failover(SERVICES, 3, keys).start()
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def cut_off_alpha(cluster):
+    """Return the nodes that have a container at the moment of the takeover."""
+    cluster.partition([1], [2, 3])
+    assert cluster.wait(lambda: "beta" in containers(cluster), 30)
+    return containers(cluster)
+
+
+def test_takeover_waits_for_a_slow_stop_command_as_predicted():
+    cluster = started()
+    expected = {row.label: row.after / 1000 for row in cluster.what_if("alpha")}
+    cluster.node("alpha").guard.inject("slow", "web", 1000)
+    cut = cluster.now
+    assert cut_off_alpha(cluster) == ["beta"]
+    assert cluster.now - cut == pytest.approx(expected["web"], abs=0.5)
+
+
+@pytest.mark.parametrize(
+    ("lines", "seconds"),
+    [("stop = /bin/halt", 30), ("stop = 5s", 0), ("cleanup = /bin/clean", 10), ("stop = x\ncleanup = y", 40)],
+)
+def test_stop_time_of_a_node_includes_its_commands(lines, seconds):
+    cluster = Failover(f"service web {{\nrun = /bin/program\n{lines}\n}}").start()
+    assert cluster.engine()._takeover.stop_times.of_node(1) == seconds
+
+
+def test_node_that_returns_stops_a_container_that_it_should_not_run():
+    cluster = started()
+    gamma = cluster.node("gamma")
+    gamma.leave()
+    cluster.settle([1, 2])
+    gamma.guard.containers.add("safComp=program,safSu=gamma,safSg=web,safApp=web")
+    gamma.start()
+    cluster.settle([1, 2, 3])
+    assert cluster.wait(lambda: containers(cluster) == ["alpha"], 5)
+
+
+def test_member_whose_stop_command_fails_is_fenced():
+    cluster = started(FENCE)
+    cluster.node("alpha").guard.inject("stuck", "web", 1000)
+    assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
+    assert cluster.runs("web", "beta")
+    assert cluster.fence_devices.switched == [("alpha", "off")]
+
+
+def test_guard_learns_the_command_of_a_container_that_release_140_has_started():
+    with MUTATIONS["amf-only-client-killed"].apply():
+        cluster = started()
+    guard = cluster.node("alpha").guard
+    guard.release = RELEASE_WITHOUT_HANDOVER
+    guard.restart("upgrade")
+    cluster.pass_time(5)
+    assert cluster.running("web") == ["alpha"]
+    assert cut_off_alpha(cluster) == ["beta"]
