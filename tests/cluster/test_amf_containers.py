@@ -6,14 +6,19 @@ import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
+from typing import cast
 
 import pytest
 
+from aisexec.host.guard_files import record_of
+from aisexec_guard.protocol import STOP_SETTINGS
 from tests.cluster.test_amf import guard_of
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
+from tests.harness.node import AisexecNode
+from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -29,9 +34,9 @@ service web {
 
 
 class Containers:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, token: int = 1000) -> None:
         self.runtime = Runtime(directory / "runtime")
-        self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
+        self.cluster = Cluster("aaa", directory, Settings(totem={"token": token, "token_coefficient": 0}))
         self.nodes = self.cluster.nodes
         for node in self.nodes.values():
             (node.directory / "amf.conf").write_text(SERVICE.replace("CLIENT", self.runtime.command))
@@ -51,9 +56,14 @@ class Containers:
 
 
 @pytest.fixture
-def env(tmp_path: Path) -> Iterator[Containers]:
+def token() -> int:
+    return 1000
+
+
+@pytest.fixture
+def env(tmp_path: Path, token: int) -> Iterator[Containers]:
     need("aaa")
-    env = Containers(tmp_path)
+    env = Containers(tmp_path, token)
     try:
         yield env
     finally:
@@ -104,3 +114,23 @@ def test_command_that_fails_when_nothing_runs_stops_a_stray_and_allows_a_restart
     env.runtime.end("node1")
     env.wait_for("node1")
     assert "cannot be stopped" not in env.logs()
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+@pytest.mark.parametrize("token", [4000])
+def test_guard_and_peers_of_the_previous_release_honour_the_stop_command(env: Containers) -> None:
+    for node in env.nodes.values():
+        cast(AisexecNode, node).install(released())
+    env.start()
+    env.runtime.stop_time = 4.0
+    node = env.nodes[1]
+    node.signal(signal.SIGRTMIN)
+    node.wait()
+    cast(AisexecNode, node).install(None)
+    env.cluster.start()
+    record = Path(f"/proc/{node.pid}/root{record_of(str(node.state_dir))}")
+    wait_until(lambda: record.exists() and STOP_SETTINGS in record.read_text(), TIMEOUT, env.logs)
+    assert (env.runtime.running, env.runtime.starts) == ({"node1"}, 1)
+    node.pause()
+    env.wait_for("node2")

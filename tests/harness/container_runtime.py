@@ -23,6 +23,7 @@ class Runtime(socketserver.ThreadingUnixStreamServer):
         super().__init__(str(path), _Request)
         self.command = f"{sys.executable} -I -S {__file__} {path}"
         self.running: set[str] = set()
+        self.starts = 0
         self.most = 0
         """The most containers that have run at once."""
         self.stop_time = 0.0
@@ -51,6 +52,7 @@ class _Request(socketserver.BaseRequestHandler):
         with runtime.changed:
             if action == "run":
                 runtime.running.add(node)
+                runtime.starts += 1
                 runtime.most = max(runtime.most, len(runtime.running))
                 runtime.changed.wait_for(lambda: node not in runtime.running)
             elif node not in runtime.running:

@@ -431,7 +431,8 @@ class SimulatedPrograms:
                 status, output = self._agents.act(component, command)
                 self._emit(Ran(number, status, False, output))
                 return
-            if command.argv == STOP_CONTAINER:
+            is_allowed = not command.leased or self._node.world.now < self._until
+            if command.argv == STOP_CONTAINER and is_allowed:
                 self._stop_container(component.removeprefix("copies="))
             is_cleanup_step = command.last and command.ending[0] not in (STOPPER, *NO_OPERATION)
             if command.keeps or is_cleanup_step:
