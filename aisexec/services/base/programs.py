@@ -139,10 +139,13 @@ class Programs(Protocol):
     def unwatch(self, number: int) -> None:
         """Cancel the `watch`, `watch_unit` or `watch_link` request with this number."""
 
-    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
         """Add a virtual IP such as 192.0.2.10/24. `Addressed` follows.
 
-        An empty `device` selects the interface that is on that network.
+        An empty `device` selects the interface that is on that network. Without `probes`, the address is
+        added even if another host answers for it.
         """
 
     def remove_address(self, number: int, component: str, address: str) -> None:
@@ -210,7 +213,9 @@ class NoPrograms:
     def unwatch(self, number: int) -> None:
         pass
 
-    def add_address(self, number: int, component: str, address: str, device: str) -> None:
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
         pass
 
     def remove_address(self, number: int, component: str, address: str) -> None:

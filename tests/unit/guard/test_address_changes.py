@@ -10,11 +10,12 @@ import uuid
 import pytest
 
 from aisexec_guard.addresses import RECHECK_DELAY
-from aisexec_guard.protocol import AddAddress, Addressed, Lease, RemoveAddress, Watched, WatchLink
+from aisexec_guard.protocol import AddAddress, Addressed, AllowPause, Lease, RemoveAddress, Watched, WatchLink
 from aisexec_tools.lab import Network, command
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
+from tests.unit.guard.test_pauses import pause_beyond_the_lease
 
 pytestmark = [
     pytest.mark.tier("ci"),
@@ -237,6 +238,22 @@ def test_renewal_extends_the_route_and_a_killed_guard_leaves_none(lab):
     guard.kill()
     GuardClient(guard.name, guard.record, lab.node.enter([])).close()
     assert not added_routes(lab.node)
+
+
+def test_events_bring_no_address_back_while_the_lease_is_expired(lab):
+    guard = lab.guard()
+    assert lab.add(VIRTUAL[0]) == lab.add(VIRTUAL[2]) == ""
+    number = guard.request(WatchLink, "", "eth1")
+    guard.send(AllowPause(3600.0))
+    pause_beyond_the_lease(guard)
+    wait_until(lambda: not has(lab.node, VIRTUAL[2]), TIMEOUT, "the addresses are withdrawn")
+    lab.node.ip("link", "set", "eth1", "down")
+    assert guard.expect(Watched) == Watched(number, "eth1 is down")
+    assert not any(has(lab.node, address) for address in VIRTUAL)
+    assert not added_routes(lab.node)
+    guard.send(Lease(soon(3600)))
+    lab.reaches(VIRTUAL[0])
+    lab.reaches(VIRTUAL[2])
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,9 @@ class AddressDriver(ProcessDriver):
 
     def _launch(self, component: Component) -> Steps:
         number = self._env.waiter.expect()
-        self._env.host.programs.add_address(number, component.name, component.address, component.device)
+        self._env.host.programs.add_address(
+            number, component.name, component.address, component.device, probes=component.probes
+        )
         return (yield from self._await_start(component, number))
 
     def stop(self, component: Component) -> Steps:
