@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
@@ -22,6 +23,7 @@ from tests.harness.released import BUILD_TIMEOUT, released
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
+STATUS = [sys.executable, "-m", "aisexec_tools.aisctl", "status"]
 
 SERVICE = """
 service web {
@@ -119,16 +121,18 @@ def test_command_that_fails_when_nothing_runs_stops_a_stray_and_allows_a_restart
 @pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("token", [4000])
-def test_guard_and_peers_of_the_previous_release_honour_the_stop_command(env: Containers) -> None:
+def test_guard_of_the_previous_release_learns_the_stop_command_in_an_upgrade(env: Containers) -> None:
     for node in env.nodes.values():
         cast(AisexecNode, node).install(released())
     env.start()
     env.runtime.stop_time = 4.0
+    for node in env.nodes.values():
+        node.signal(signal.SIGRTMIN)
+        node.wait()
+        cast(AisexecNode, node).install(None)
+        env.cluster.start()
+        wait_until(lambda: "healthy  node1" in env.nodes[1].popen(STATUS).communicate()[0], TIMEOUT, env.logs)
     node = env.nodes[1]
-    node.signal(signal.SIGRTMIN)
-    node.wait()
-    cast(AisexecNode, node).install(None)
-    env.cluster.start()
     record = Path(f"/proc/{node.pid}/root{record_of(str(node.state_dir))}")
     wait_until(lambda: record.exists() and STOP_SETTINGS in record.read_text(), TIMEOUT, env.logs)
     assert (env.runtime.running, env.runtime.starts) == ({"node1"}, 1)
