@@ -7,7 +7,6 @@ With IPv6, the kernel's duplicate address detection keeps the second machine fro
 from __future__ import annotations
 
 import ctypes
-import fcntl
 import socket
 import struct
 import time
@@ -19,7 +18,7 @@ from typing import Any, Final
 import gevent
 
 from aisexec.net.base import Log
-from aisexec.net.interfaces import find_interface
+from aisexec.net.interfaces import find_interface, mac_addresses
 from aisexec.net.limits import REPORT_INTERVAL, REPORT_SUBJECTS_MAX
 from aisexec.net.single_link import READABLE
 from aisexec.totem.types import LOG_DEBUG, LOG_ERR
@@ -27,13 +26,11 @@ from aisexec_ipc.ratelimit import RateLimit
 
 ETH_P_ARP: Final = 0x0806
 SO_ATTACH_FILTER: Final = 26  # asm-generic/socket.h
-SIOCGIFHWADDR: Final = 0x8927  # linux/sockios.h
 
 _ARP: Final = struct.Struct("!4xBB2x6s4s")
 """The start of an ARP packet: the lengths of both kinds of address, and the sender's two addresses."""
 _INSTRUCTION: Final = struct.Struct("HBBI")
 _LOAD_WORD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06  # linux/bpf_common.h
-_IFREQ: Final = struct.Struct("16s2x6s16x")
 
 
 class AddressConflicts:
@@ -81,7 +78,8 @@ class AddressConflicts:
             if self._limit.allow((device, owner), time.monotonic()) is None:
                 return
             address = socket.inet_ntoa(packed)
-            if find_interface(address, device) is not None and owner not in _own_mac_addresses(listener):
+            # A machine with two devices in one network hears its own broadcasts.
+            if find_interface(address, device) is not None and owner not in mac_addresses():
                 self._log(
                     LOG_ERR,
                     f"Duplicate address: the machine with MAC address {owner.hex(':')} on {device} also uses"
@@ -99,9 +97,3 @@ def _accept_only(listener: socket.socket, senders: set[bytes]) -> None:
     code = ctypes.create_string_buffer(b"".join(_INSTRUCTION.pack(*one) for one in program))
     description = struct.pack("HP", len(program), ctypes.addressof(code))
     listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, description)
-
-
-def _own_mac_addresses(any_socket: socket.socket) -> set[bytes]:
-    """Return those of all devices, because a machine with two in one network hears its own broadcasts."""
-    requests = (_IFREQ.pack(name.encode(errors="surrogateescape"), b"") for _, name in socket.if_nameindex())
-    return {_IFREQ.unpack(fcntl.ioctl(any_socket, SIOCGIFHWADDR, request))[1] for request in requests}

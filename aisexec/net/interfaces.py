@@ -15,6 +15,8 @@ IFF_LOOPBACK: Final = 0x8
 _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _ADDRESS_PLACE: Final[dict[int, tuple[int, int]]] = {socket.AF_INET: (4, 4), socket.AF_INET6: (8, 16)}
 """The offset and size of the address within a sockaddr, for each address family."""
+_MAC_PLACE: Final = (12, 6)
+"""The same for a MAC address within a sockaddr_ll."""
 
 
 class Interface(NamedTuple):
@@ -64,28 +66,43 @@ def _packed(sockaddr: int) -> bytes | None:
     return ctypes.string_at(sockaddr + place[0], place[1]) if place else None
 
 
-def interface_addresses() -> list[InterfaceAddress]:
-    """Return all IPv4 and IPv6 addresses of this machine. May raise OSError."""
+def _entries() -> Iterator[_IfAddrs]:
+    """Yield the list of getifaddrs(3), which is freed after its last entry. May raise OSError."""
     head = ctypes.POINTER(_IfAddrs)()
     if _libc.getifaddrs(ctypes.byref(head)) != 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
     try:
-        return list(_walk(head))
+        node = head
+        while node:
+            yield node.contents
+            node = node.contents.next
     finally:
         _libc.freeifaddrs(head)
 
 
-def _walk(node: ctypes._Pointer[_IfAddrs]) -> Iterator[InterfaceAddress]:
-    while node:
-        entry = node.contents
+def mac_addresses() -> set[bytes]:
+    """Return the MAC addresses of all interfaces. May raise OSError."""
+    return {
+        ctypes.string_at(entry.address + _MAC_PLACE[0], _MAC_PLACE[1])
+        for entry in _entries()
+        if entry.address and ctypes.c_ushort.from_address(entry.address).value == socket.AF_PACKET
+    }
+
+
+def interface_addresses() -> list[InterfaceAddress]:
+    """Return all IPv4 and IPv6 addresses of this machine. May raise OSError."""
+    return list(_ip_addresses())
+
+
+def _ip_addresses() -> Iterator[InterfaceAddress]:
+    for entry in _entries():
         packed = _packed(entry.address) if entry.address else None
         if packed is not None:
             mask = _packed(entry.netmask) if entry.netmask else None
             prefix = int.from_bytes(mask).bit_count() if mask else 8 * len(packed)
             name = os.fsdecode(entry.name).partition(":")[0]  # eth0:1 is a label of eth0
             yield InterfaceAddress(name, entry.flags, ipaddress.ip_address(packed), prefix)
-        node = entry.next
 
 
 def _carries(candidate: InterfaceAddress, address: _Address) -> bool:
