@@ -29,6 +29,7 @@ from tests.unit.services.data.msg.support import (
     pack,
     received,
     send_request,
+    wait_request,
 )
 
 _QUEUE = 1, attributes((10**7,) * 4), MsgOpenFlag.CREATE, pack_name(b"q")
@@ -277,6 +278,10 @@ class World:
                 user.has_open = error is CsError.OK
             elif call == CLOSE_QUEUE:
                 user.has_open = False
+            elif call == GET and (ticket := msg.MSG_RECEIVED_RESPONSE.unpack(answer).ticket):
+                # A queue that cannot be read answers through a ticket, even if the call does not wait.
+                user.call_made = call
+                user.send(wait_request(ticket))
             elif call == GET:
                 user.has_open = error is not CsError.BAD_HANDLE
                 if error is CsError.OK:
