@@ -24,7 +24,7 @@ MAY_IMPORT = {
     "runner": {*BASE, "table", "drivers"},
     "cluster": {*BASE, "table", "codec", "drivers", "runner"},
     "api": {*BASE, "table", "drivers", "runner", "cluster"},
-    "health": {*BASE, "table", "cluster"},
+    "health": {*BASE, "table", "runner", "cluster"},
     "admin": {*BASE, "table", "cluster", "health"},
     "engine": {*BASE, "table", "codec", "runner", "cluster", "api", "health", "admin"},
 }
