@@ -30,7 +30,8 @@ def note_step(network: Network, plan: Plan, step: Step) -> None:
     pairs = zip(parameters(step.verb), step.arguments, strict=True)
     times = [inf if word == "end" else float(word) for name, word in pairs if name in ("SECONDS", "TIME")]
     history.disturbances.append((now, now + max(times, default=0.0)))
-    if history.corosync or not all(node.is_synchronised(members) for node in network.nodes.values()):
+    nodes = network.nodes.values()
+    if not all(node.is_synchronised(members) and Amf.id in node.executive.services for node in nodes):
         return
     for lost in _lost_by(step, members):
         observer = network.nodes[min(set(members) - {lost})]
