@@ -32,6 +32,7 @@ from aisexec_tools.sim.cluster.history import (
     Connected,
     Delivered,
     Ended,
+    Forecast,
     History,
     Incarnation,
     Notified,
@@ -420,6 +421,27 @@ def left_alone(history: History) -> None:
     left("amf", known(active=0))(history)
 
 
+def not_restarted(history: History) -> None:
+    """Let one step of a service die, and keep its other step running."""
+    service = next(iter(amf.cluster.STEPS))
+    first, second = (f"safComp={step},safSg={service}" for step in ("mount", "run"))
+    history.records = [
+        Started(0.0, A, 0, 1.0),
+        Notified(1.0, A, 0, "runs", (first,)),
+        Notified(1.1, A, 0, "runs", (second,)),
+        Notified(2.0, A, 0, "ended", (second, "by itself")),
+        Ended(9.0, A, "crash"),
+    ]
+
+
+def later_than_predicted(history: History) -> None:
+    """Let a service fail over a second after the time that `what-if` has given."""
+    service = next(iter(amf.cluster.ON_ONE))
+    history.records = [Started(0.0, B, 0, 1.0), Notified(8.0, B, 0, "runs", (f"safSg={service}",))]
+    history.disturbances = [(5.0, 5.0)]
+    history.forecasts = [Forecast(5.0, B, A[0], service, 2.0, 0.0, until=9.0)]
+
+
 def lost_for_nobody(history: History) -> None:
     """Make the surviving node of a two-node cluster revoke its client's lock."""
     history.votes = Votes(provider=1.0, two_node=1.0)
@@ -644,6 +666,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("nobody is active", amf.repaired.check, left("amf", known(active=0))),
     ("nobody is standby", amf.repaired.check, left("amf", known(standby=0))),
     ("ended without need", amf.kept.check, left_alone),
+    ("held but not restarted", amf.supervised.check, not_restarted),
+    ("slower than what-if", amf.predicted.check, later_than_predicted),
     ("no node was fenced", amf.fenced.check, cut_off),
     ("two are active", amf.roles.check, instead(HAS_STOPPED)),
     ("continues after a pause, although replaced", amf.roles.check,
