@@ -43,7 +43,7 @@ def post(notification: Notification) -> str:
     A server that fails may have processed the request. It is repeated anyway, because a loss is worse.
     """
     deadline, delay = time.monotonic() + TIME_SHARE * notification.timeout, RETRY_DELAY
-    patience = RETRY_AFTER_MAX
+    allowance = RETRY_AFTER_MAX
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     while True:
         left = max(0.01, deadline - time.monotonic())
@@ -53,8 +53,8 @@ def post(notification: Notification) -> str:
         signal.setitimer(signal.ITIMER_REAL, 0)
         if not may_repeat:
             return problem
-        granted, pause = min(retry_after, patience), max(retry_after, delay)
-        deadline, patience = deadline + granted, patience - granted
+        granted, pause = min(retry_after, allowance), max(retry_after, delay)
+        deadline, allowance = deadline + granted, allowance - granted
         if time.monotonic() + pause >= deadline:
             limit = f", and asks to wait longer than RETRY_AFTER_MAX ({RETRY_AFTER_MAX:.0f} s)"
             return problem + (limit if granted < retry_after else "")

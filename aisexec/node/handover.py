@@ -1,4 +1,4 @@
-"""What the services of a daemon that restarts in good order pass to the next one, through the guard.
+"""What the services pass to the next daemon in an orderly restart, through the guard.
 
 docs/internals/ledger.md says why that is safe. Without it, the next daemon starts as after a crash.
 """

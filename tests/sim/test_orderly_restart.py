@@ -1,4 +1,4 @@
-"""A daemon that restarts in good order hands over what it knew, and warns where that does not suffice."""
+"""A daemon that restarts cleanly hands over what it knew, and warns where that does not suffice."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def test_lone_survivor_with_a_quorum_device_is_warned():
     cluster.node("beta").power_off()
     cluster.pass_time(12)
     assert "without beta. Bring beta back first" in restart_warning(cluster)
-    assert interruptions(cluster, lambda: cluster.node("alpha").restart(0.3), 0.2), "it stops in good order"
+    assert interruptions(cluster, lambda: cluster.node("alpha").restart(0.3), 0.2), "it stops cleanly"
     assert cluster.runs("web", "alpha", within=30.0)
 
 

@@ -263,7 +263,7 @@ class Node:
         self.process.do(leave)
 
     def restart(self, away: float) -> None:
-        """Restart a running daemon in good order. The next one starts `away` seconds after its exit."""
+        """Restart a running daemon cleanly. The next one starts `away` seconds after its exit."""
         if self.up and not self.leaving:
             self.machine.is_restarting, self._away = True, away
             self.leave()

@@ -53,7 +53,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "start": (1, "NODE: start or restart the node"),
     "leave": (1, "NODE: shut the daemon down cleanly"),
     "stop": (2, "NODE SECONDS: shut down cleanly; the node's programs take SECONDS to stop"),
-    "restart": (2, "NODE SECONDS: restart a running daemon in good order; it is away for SECONDS"),
+    "restart": (2, "NODE SECONDS: restart a running daemon cleanly; it is away for SECONDS"),
     "unvoted": (2, "NODE SECONDS: disconnect the node's quorum device from the arbiter"),
     "pause": (2, "NODE SECONDS: suspend the daemon; it resumes with expired timers and queued frames"),
     "snapshot": (2, "1,2,3 SECONDS: pause whole machines with their guards; their clocks keep running"),
