@@ -152,9 +152,13 @@ class Addresses:
     def renew(self, until: float) -> None:
         """Extend the kernel lifetime of every address to cover a lease that lasts until `until`."""
         self._lease = until
-        if any(held.until < until for held in self._held.values()):
+        if any(map(self._is_due, self._held.values())):
             with suppress(OSError):  # the next renewal tries again
                 self.reconcile(self._netlink.links(), self._netlink.assigned())
+
+    def _is_due(self, held: VirtualIp) -> bool:
+        """Return True if an address needs a longer lifetime. No lifetime covers an unlimited lease."""
+        return held.until < min(self._lease, now() + LIFETIME_MAX / 2)
 
     def withdraw(self) -> bool:
         """Take all addresses off their devices until the next `renew`. Return False if one remains."""
@@ -271,7 +275,7 @@ class Addresses:
         if is_missing or link.problem:
             self._cancel_probe(held.text)
             held.silence()
-        if is_missing or held.until < self._lease:
+        if is_missing or self._is_due(held):
             # The lifetime is always finite: a permanent address is taken for the administrator's.
             seconds = min(max(1, math.ceil(self._lease - now()) + LIFETIME_MARGIN), LIFETIME_MAX)
             until = now() + seconds

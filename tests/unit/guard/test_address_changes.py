@@ -9,6 +9,7 @@ import uuid
 
 import pytest
 
+from aisexec.services.failover.amf.cluster.service_lease import UNLIMITED_LEASE
 from aisexec_guard.addresses import RECHECK_DELAY
 from aisexec_guard.protocol import AddAddress, Addressed, AllowPause, Lease, RemoveAddress, Watched, WatchLink
 from aisexec_tools.lab import Network, command
@@ -122,6 +123,18 @@ def test_second_address_of_a_subnet_stays_reachable_when_the_first_leaves(lab, p
     lab.reaches(second)
     lab.remove(second)
     assert not added_routes(lab.node)
+
+
+@pytest.mark.parametrize("address", VIRTUAL[::2])
+def test_lease_beyond_the_longest_lifetime_does_not_renew_an_address_on_each_event(lab, address):
+    lab.guard().send(Lease(soon(UNLIMITED_LEASE)))
+    assert lab.add(address) == ""
+    # Each renewal is an event, so one that overwrites this lifetime would cause the next, without end.
+    host_address = f"{bare(address)}/{128 if ':' in address else 32}"
+    lab.node.ip("address", "change", host_address, "dev", "eth0", *LIFETIME)
+    assert lab.add(VIRTUAL[1]) == ""  # the guard reads the event during the probe
+    (link,) = json.loads(lab.node.ip("-j", "address", "show", "eth0", "to", host_address))
+    assert max(one.get("valid_life_time", 0) for one in link["addr_info"]) <= 600
 
 
 def test_address_without_a_device_follows_one_that_names_it(lab):
