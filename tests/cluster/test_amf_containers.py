@@ -138,3 +138,16 @@ def test_guard_of_the_previous_release_learns_the_stop_command_in_an_upgrade(env
     assert (env.runtime.running, env.runtime.starts) == ({"node1"}, 1)
     node.pause()
     env.wait_for("node2")
+
+
+@pytest.mark.tier("all")
+def test_command_that_succeeded_only_because_a_copy_ran_allows_a_restart(env: Containers) -> None:
+    env.runtime.status_when_missing = 1
+    env.start()
+    env.runtime.running.add("node2")  # started by hand
+    env.nodes[1].stop()
+    env.nodes[2].log.wait_for("web on node2: active", TIMEOUT)
+    wait_until(lambda: env.runtime.running == {"node2"}, TIMEOUT, env.logs)
+    env.runtime.end("node2")
+    wait_until(lambda: env.runtime.running or "cannot be stopped" in env.logs(), TIMEOUT, env.logs)
+    assert "cannot be stopped" not in env.logs()

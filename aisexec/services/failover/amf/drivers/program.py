@@ -3,7 +3,7 @@
 Killing such a program proves nothing, so the guard knows the command for as long as the workload may run.
 
 Many stop commands fail when there is nothing to stop, as after a crash of their program. So the command runs
-before each start, and its exit status counts later only if it has succeeded then. A timeout always counts.
+before each start, and its exit status counts later only if it succeeds twice then. A timeout always counts.
 """
 
 from __future__ import annotations
@@ -39,6 +39,8 @@ class ProgramDriver(ProcessDriver):
         if component.terminate:
             command = self.stop_command(component)
             result = yield from self._env.run(component, command, component.times.terminate)
+            if not (result.status or result.timed_out):  # it may have succeeded only because something ran
+                result = yield from self._env.run(component, command, component.times.terminate)
             if result.timed_out:
                 return "its stop command, which runs before each start, timed out"
             self._is_strict[component.name] = not result.status
