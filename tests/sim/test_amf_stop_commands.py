@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
+from aisexec.services.failover.amf.cluster.service_lease import ServiceLease
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.plans.mutations import MUTATIONS
 from tests.harness.failover import NAMES, Failover
@@ -88,3 +89,15 @@ def test_guard_learns_the_command_of_a_container_that_release_140_has_started():
     cluster.pass_time(5)
     assert cluster.running("web") == ["alpha"]
     assert cut_off_alpha(cluster) == ["beta"]
+
+
+def test_search_for_strays_needs_no_lease(monkeypatch):
+    cluster, expired = started(), []
+    monkeypatch.setattr(ServiceLease, "_stop_services", expired.append)
+    cluster.pass_time(2)
+    gamma = cluster.node("gamma")
+    gamma.leave()
+    cluster.settle([1, 2])
+    gamma.start()
+    cluster.settle([1, 2, 3])
+    assert not expired

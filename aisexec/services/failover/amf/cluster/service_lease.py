@@ -66,6 +66,11 @@ class ServiceLease:
         return self._local.host.mode is Mode.RUN and self._local.has_work
 
     @property
+    def _runs_services(self) -> bool:
+        """False during the search for strays, which makes the node busy but needs no lease."""
+        return self._local.is_busy and self._local.strays.is_search_finished
+
+    @property
     def _keeps_inherited_work(self) -> bool:
         """True if the table shows the units that an earlier daemon has left, and the ledger lets them stay.
 
@@ -135,7 +140,7 @@ class ServiceLease:
             if status.in_maintenance is not before:
                 seconds = self._takeover.ledger.decision.lease
                 self._extend_guard_lease(self._context.rotation_began_at + seconds)
-        elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
+        elif self._runs_services and not self.lease.is_running and self._takeover.may_be_replaced:
             self.lease.start()  # it expired while it was not needed
         if self._guard_lease_end and not self._readoption.is_pending:
             self._extend_guard_lease(self._guard_lease_end)
