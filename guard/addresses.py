@@ -150,15 +150,18 @@ class Addresses:
             self._cancel_probe(text)
 
     def renew(self, until: float) -> None:
-        """Extend the kernel lifetime of every address to cover a lease that lasts until `until`."""
+        """Fit the kernel lifetime of every address to a lease that lasts until `until`."""
         self._lease = until
         if any(map(self._is_due, self._held.values())):
             with suppress(OSError):  # the next renewal tries again
                 self.reconcile(self._netlink.links(), self._netlink.assigned())
 
     def _is_due(self, held: VirtualIp) -> bool:
-        """Return True if an address needs a longer lifetime. No lifetime covers an unlimited lease."""
-        return held.until < min(self._lease, now() + LIFETIME_MAX / 2)
+        """Return True if an address's lifetime does not fit the lease. No lifetime covers an unlimited lease.
+        """
+        shortest = min(self._lease, now() + LIFETIME_MAX / 2)
+        longest = max(self._lease, now()) + LIFETIME_MARGIN + 2  # a lifetime is rounded up to whole seconds
+        return not shortest <= held.until <= longest
 
     def withdraw(self) -> bool:
         """Take all addresses off their devices until the next `renew`. Return False if one remains."""

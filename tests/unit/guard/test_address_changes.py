@@ -137,6 +137,19 @@ def test_lease_beyond_the_longest_lifetime_does_not_renew_an_address_on_each_eve
     assert max(one.get("valid_life_time", 0) for one in link["addr_info"]) <= 600
 
 
+def test_lifetime_shrinks_when_an_unlimited_lease_ends(lab):
+    def lifetime():
+        (link,) = json.loads(lab.node.ip("-j", "address", "show", "eth0", "to", bare(VIRTUAL[0])))
+        return max(one.get("valid_life_time", 0) for one in link["addr_info"])
+
+    guard = lab.guard()
+    guard.send(Lease(soon(UNLIMITED_LEASE)))
+    assert lab.add(VIRTUAL[0]) == ""
+    assert lifetime() > 86400
+    guard.send(Lease(soon(600)))
+    wait_until(lambda: 0 < lifetime() <= 602, TIMEOUT, "the lifetime fits the lease")
+
+
 def test_address_without_a_device_follows_one_that_names_it(lab):
     assert lab.add(VIRTUAL[0]) == lab.add(VIRTUAL[1], "") == ""
     lab.remove(VIRTUAL[0])
