@@ -10,9 +10,10 @@ from tests.vm.manual import cluster_with_quorum_device, example, quorum_device, 
 IMAGE = """
 mkdir -p /tmp/image/bin
 cp /bin/busybox /tmp/image/bin/
+ln -s busybox /tmp/image/bin/sh
 printf '#!/bin/busybox sh\\ntrap exit TERM\\n/bin/busybox sleep 9999 &\\nwait\\n' >/tmp/image/bin/serve
 chmod +x /tmp/image/bin/serve
-tar -c -C /tmp/image . | podman import --change CMD=/bin/serve - localhost/shop
+tar -c -C /tmp/image . | podman import --change 'CMD=["/bin/serve"]' - localhost/shop
 systemctl start podman.socket
 """
 
