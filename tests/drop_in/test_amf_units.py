@@ -32,6 +32,7 @@ nodelist {{
         nodeid: 1
         name: node1
         ring0_addr: {address}
+        quorum_votes: 2
     }}
     node {{
         nodeid: 2
@@ -41,7 +42,6 @@ nodelist {{
 }}
 quorum {{
     provider: corosync_votequorum
-    expected_votes: 1
 }}
 """
 
