@@ -165,14 +165,15 @@ def test_pacemaker_starts_an_installation_beside_corosyncs_package(
     machine.run("logrotate /etc/logrotate.conf")
 
 
-def test_a_missing_configuration_is_a_failed_start(machine: DebianMachine) -> None:
+def test_daemon_is_not_started_without_a_configuration(machine: DebianMachine) -> None:
+    """systemd skips the unit, as it does Debian's: Proxmox VE starts it on nodes without a cluster, too."""
     machine.run("systemctl stop pacemaker corosync; rm /etc/corosync/corosync.conf")
     shutil.copy(package_for(this_release()), machine.path("/root/aisexec.deb"))
     assert "write /etc/corosync/corosync.conf" in machine.run("apt-get install --yes /root/aisexec.deb")
-    status, output = machine.call("systemctl start pacemaker")
+    machine.run("systemctl start corosync")
+    status, output = machine.call("systemctl status --no-pager --full corosync")
     assert status != 0
-    assert "dependency" in output
-    assert "/etc/corosync/corosync.conf" in machine.run("journalctl --no-pager --unit corosync")
+    assert "ConditionPathExists=|/etc/corosync/corosync.conf was not met" in output
 
 
 @pytest.fixture(params=["12", "13"])
