@@ -166,7 +166,7 @@ def test_pacemaker_starts_an_installation_beside_corosyncs_package(
 
 
 def test_daemon_is_not_started_without_a_configuration(machine: DebianMachine) -> None:
-    """systemd skips the unit, as it does Debian's: Proxmox VE starts it on nodes without a cluster, too."""
+    """systemd skips the unit, because Proxmox VE starts it on nodes without a cluster, too."""
     machine.run("systemctl stop pacemaker corosync; rm /etc/corosync/corosync.conf")
     shutil.copy(package_for(this_release()), machine.path("/root/aisexec.deb"))
     assert "write /etc/corosync/corosync.conf" in machine.run("apt-get install --yes /root/aisexec.deb")
