@@ -34,16 +34,20 @@ nodelist {{
         ring0_addr: {address}
         quorum_votes: 2
     }}
-    node {{
-        nodeid: 2
-        name: elsewhere
-        ring0_addr: 192.0.2.2
-    }}
-}}
+{peer}}}
 quorum {{
     provider: corosync_votequorum
 }}
 """
+
+PEER = """\
+    node {
+        nodeid: 2
+        name: elsewhere
+        ring0_addr: 192.0.2.2
+    }
+"""
+"""A node that never starts. It could take over, so the services run under a lease."""
 
 UNIT = """\
 [Service]
@@ -80,7 +84,12 @@ ACTIVE = "systemctl list-units --no-legend --state=active 'many@*' | wc -l"
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[DebianMachine]:
+def peer() -> str:
+    return PEER
+
+
+@pytest.fixture
+def machine(tmp_path: Path, peer: str) -> Iterator[DebianMachine]:
     """Provide a machine on which all services are running."""
     if reason := debian.missing():
         pytest.skip(reason)
@@ -92,7 +101,8 @@ def machine(tmp_path: Path) -> Iterator[DebianMachine]:
         try:
             machine.run("systemctl stop pacemaker corosync")
             shutil.copy(package, machine.path("/root/aisexec.deb"))
-            machine.path("/etc/corosync/corosync.conf").write_text(CONFIGURATION.format(address=host.address))
+            configuration = CONFIGURATION.format(address=host.address, peer=peer)
+            machine.path("/etc/corosync/corosync.conf").write_text(configuration)
             machine.run("apt-get install --yes --no-install-recommends /root/aisexec.deb", 300)
             machine.path("/etc/corosync/amf.conf").write_text(SERVICES)
             machine.path("/etc/systemd/system/foreign.service").write_text(UNIT)
@@ -123,7 +133,9 @@ def pids(machine: DebianMachine) -> list[str]:
     return [machine.run(command) for command in (OWN, LOGIN, units)]
 
 
+@pytest.mark.parametrize("peer", [""], ids=["alone"])
 def test_services_keep_running_while_the_daemon_restarts(machine: DebianMachine) -> None:
+    """After a crash, a node would wait for an absent peer's lease, and its own would expire meanwhile."""
     before = pids(machine)
     for command in (
         "systemctl restart corosync",
