@@ -51,7 +51,7 @@ class Kind(Enum):
     STATE_WAITS = (
         "durable state is waiting for NODE",
         "That node may have newer durable state. Clients cannot use durable state until it rejoins.",
-        "Start that node. If it is permanently lost, run `aisctl state go-on`.",
+        "Start that node. If it or its disk is permanently lost, run `aisctl state go-on`.",
     )
     STATE_GOES_ON = ("durable state is available again", "Clients can use durable state again.", "")
     DEVICE_SILENT = (
