@@ -89,7 +89,7 @@ class WebCluster:
     def assert_answered(self, *nodes: str) -> None:
         """Assert that exactly these nodes answered, in this order and never two at once."""
         # Each address is polled separately, so a node's own address may lag behind.
-        wait_until(lambda: nodes[-1] in active_nodes(self._direct_answers()), TIMEOUT, self.logs)
+        wait_until(lambda: active_nodes(self._direct_answers())[-1:] == [nodes[-1]], TIMEOUT, self.logs)
         answers = self._observer.answers()
         assert active_nodes([one for one in answers if one.address == VIRTUAL]) == [*nodes], self.logs()
         assert active_nodes(self._direct_answers()) == [*nodes], self.logs()
