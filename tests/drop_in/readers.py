@@ -27,8 +27,8 @@ RUN_TIME = 5
 """Seconds for which a command that never exits is left running."""
 
 PROGRAM = re.compile(
-    r"(aisexec|apt-get|cc|cibadmin|corosync|crm|crm_\w+|journalctl|kill|make|mv|pcs|scp|sha256sum|ssh|systemctl|tar"
-    r"|tcpdump|python3|/opt/aisexec/bin/pip)[-\w]*( |$)"
+    r"(aisctl|aisexec|apt-get|cc|cibadmin|corosync|crm|crm_\w+|journalctl|kill|make|mv|pcs|scp|sha256sum|ssh"
+    r"|systemctl|tar|tcpdump|python3|/opt/aisexec/bin/pip)[-\w]*( |$)"
 )
 """Matches lines that are commands, as opposed to file contents or output."""
 

@@ -168,7 +168,7 @@ def test_backup(site: Site) -> None:
     page.type("tar -xzf", "gamma")
     page.type("systemctl restart corosync", "gamma")
     page.type("corosync-quorumtool", SERVERS, see=THREE)
-    for command in ("backup", "restore", "list", "show", "show"):
+    for command in ("backup", "restore", "list", "show", "show", "show"):
         page.skip(f"aisctl state {command}", "needs durable state: tests/cluster/test_stored_state.py")
     page.end()
 
@@ -188,6 +188,15 @@ def test_services(site: Site) -> None:
     page = Page("aisctl", site)
     for command in ("aisctl service history web", "aisctl node what-if alpha", "aisctl report"):
         page.type(command, "gamma")
+    on(site, "gamma", "echo picture >/root/logo.png")
+    for command in list(page.left):
+        page.type(command, "gamma", never_exits=command.startswith("aisctl kv watch"))
+    page.end()
+
+    page = Page("alerts", site)
+    site.machines["alpha"].path("/root/amf.conf").write_text(f"alert = /bin/true\n{amf}")
+    page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+    page.type("aisctl alert test", "alpha")
     page.end()
 
     page = Page("rehearsing", site)
