@@ -189,8 +189,10 @@ def test_services(site: Site) -> None:
     for command in ("aisctl service history web", "aisctl node what-if alpha", "aisctl report"):
         page.type(command, "gamma")
     on(site, "gamma", "echo picture >/root/logo.png")
-    for command in list(page.left):
-        page.type(command, "gamma", never_exits=command.startswith("aisctl kv watch"))
+    while not page.left[0].startswith("aisctl kv del"):
+        page.type(page.left[0], "gamma", never_exits=page.left[0].startswith("aisctl kv watch"))
+    page.type_with("aisctl kv del", "gamma", {"--prefix": "--prefix --yes"})
+    page.type("aisctl kv status", "gamma")
     page.end()
 
     page = Page("alerts", site)
@@ -262,6 +264,7 @@ def test_two_servers(site: Site) -> None:
     for name in ("alpha", "beta"):
         site.machines[name].path("/etc/corosync/amf.conf").write_text(SLEEPER)
     page.type("systemctl enable --now corosync", "alpha beta")
+    on(site, "alpha", "until aisctl service list | grep -Eq '(healthy|degraded) +(alpha|beta)'; do sleep 1; done")
     page.type("aisctl service move db beta", "alpha")
     page.type("aisctl service why db", "alpha", see="beta")
     page.type("systemctl restart corosync", "beta")
