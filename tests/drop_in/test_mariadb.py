@@ -14,6 +14,7 @@ from aisexec_tools.lab import command
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
+from tests.harness.fence import Fence
 from tests.harness.node import Node
 from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
@@ -91,7 +92,9 @@ class Database:
     """A three-node cluster in which each node has its own disk, socket and host name."""
 
     def __init__(self, directory: Path, service: str, settings: str) -> None:
-        self.cluster = Cluster("aaa", directory / "cluster", Settings(totem={"token": 1000}))
+        # Without a fence, a takeover would wait two minutes for the agent's demote and stop timeouts.
+        fenced = Settings(totem={"token": 1000}, extra=Fence(directory).section)
+        self.cluster = Cluster("aaa", directory / "cluster", fenced)
         names = {f"node{number}": node.host.address for number, node in self.cluster.nodes.items()}
         hosts = directory / "hosts"
         hosts.write_text("127.0.0.1 localhost\n" + "".join(f"{names[name]} {name}\n" for name in names))
