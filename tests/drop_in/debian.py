@@ -21,7 +21,7 @@ WITH_PACEMAKER = "corosync pacemaker pacemaker-cli-utils pacemaker-resource-agen
 OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
-    "patroni": "postgresql patroni",
+    "patroni": "postgresql patroni python3-etcd",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "fresh": "openssh-server iputils-ping",
 }
