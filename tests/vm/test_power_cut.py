@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import json
 from pathlib import Path
 
+from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.codec import decode_file
 from tests.vm.machine import Guest
 from tests.vm.manual import cluster_with_quorum_device, quorum_device
 from tests.vm.writers import DurableWriter
@@ -42,7 +43,7 @@ def test_acknowledged_writes_and_the_ledger_survive(new_lab):
             writer.wait_for_writes(name, count=20)
         alpha.wait_for("aisctl status")
 
-        # Maintenance changes each node's record in the ledger file, just before the power fails.
+        # Maintenance changes the charter in the ledger file, just before the power fails.
         alpha.run("aisctl maintenance on")
         lab.each(Guest.pause)
         lab.each(Guest.cut_power)
@@ -50,9 +51,9 @@ def test_acknowledged_writes_and_the_ledger_survive(new_lab):
         # Only its own disk can tell beta that alpha may keep its services without a lease.
         beta.power_on()
         beta.wait_up()
-        ledger = json.loads(beta.run("cat /var/lib/corosync/ledger"))
-        assert not ledger["new_disk"]
-        assert "services" in ledger["nodes"][str(alpha.number)]["unleased"]
+        charters, _, _ = decode_file(beta.run("cat /var/lib/corosync/ledger").encode(), beta.number)
+        assert not charters.is_doubted
+        assert Use.SERVICES in charters.ever_unleased_for(alpha.number)
 
         alpha.power_on()
         for name, writer in writers.items():
