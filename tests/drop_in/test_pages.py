@@ -264,7 +264,8 @@ def test_two_servers(site: Site) -> None:
     for name in ("alpha", "beta"):
         site.machines[name].path("/etc/corosync/amf.conf").write_text(SLEEPER)
     page.type("systemctl enable --now corosync", "alpha beta")
-    on(site, "alpha", "until aisctl service list | grep -Eq '(healthy|degraded) +(alpha|beta)'; do sleep 1; done")
+    is_active = "aisctl service list | grep -Eq '(healthy|degraded) +(alpha|beta)'"
+    on(site, "alpha", f"until {is_active}; do sleep 1; done")
     page.type("aisctl service move db beta", "alpha")
     page.type("aisctl service why db", "alpha", see="beta")
     page.type("systemctl restart corosync", "beta")
