@@ -141,11 +141,15 @@ class Layout(Generic[T]):
         self._parameters = (align, pad_to, order)
 
     def __getattr__(self, name: str) -> Any:
-        """Compute the layout on first use, because a short-lived program uses few of the layouts."""
-        if name.startswith("__") or "format" in self.__dict__:
-            raise AttributeError(f"{type(self).__name__} has no attribute {name!r}")
-        self._compute(*self._parameters)
-        return getattr(self, name)
+        """Compute the layout on first use, because a short-lived program uses few of the layouts.
+
+        Threads need no lock: each one that misses an attribute computes all of them, with the same values.
+        """
+        if not name.startswith("__"):
+            self._compute(*self._parameters)
+            if name in self.__dict__:
+                return self.__dict__[name]
+        raise AttributeError(f"{type(self).__name__} has no attribute {name!r}")
 
     def _compute(self, align: int, pad_to: int | None, order: str) -> None:
         cls = self.cls

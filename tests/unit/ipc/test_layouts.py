@@ -208,3 +208,15 @@ def test_error_texts_match_cs_strerror() -> None:
     assert strerror(6) == "CS_ERR_TRY_AGAIN"
     assert strerror(100) == "CS_ERR_SECURITY"
     assert strerror(29) == "unknown error"
+
+
+def test_layout_can_be_used_while_another_thread_computes_it() -> None:
+    """The other thread may have set any number of the attributes."""
+    finished = Layout(layouts.RESPONSE_HEADER.cls, 8)
+    expected = finished.unpack(bytes(finished.size))
+    attributes = list(vars(finished).items())
+    for count in range(len(attributes)):
+        layout = Layout(finished.cls, 8)
+        vars(layout).update(attributes[:count])
+        assert layout.unpack(bytes(finished.size)) == expected
+        assert not hasattr(layout, "misspelt")
