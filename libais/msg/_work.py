@@ -228,11 +228,24 @@ class WorkQueue(Closing):
         On timeout, raises EmptyError, NoQuorumError, or TimedOutError while durable state is unavailable.
         Raises CancelledError if the queue is closed meanwhile.
         """
-        return self._run(self._get(timeout))
+        try:
+            return self._run(self._get(timeout))
+        except BaseException as error:
+            if not isinstance(error, CsException):  # an interruption, such as gevent.Timeout
+                with contextlib.suppress(CsException):
+                    self._run(self._withdraw())
+            raise
 
     async def aget(self, timeout: float | None = None) -> Job:
-        """The asyncio form of `get`.  Cancelling it loses no job."""
-        return await self._arun(self._get(timeout))
+        """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
+        import asyncio
+
+        try:
+            return await self._arun(self._get(timeout))
+        except asyncio.CancelledError:
+            with contextlib.suppress(CsException):
+                await self._arun(self._withdraw())
+            raise
 
     def ack_many(self, jobs: Iterable[Job], *, timeout: float | None = None) -> None:
         """Acknowledge several jobs at once.  JobLostError is raised after the others are acknowledged."""
@@ -295,6 +308,15 @@ class WorkQueue(Closing):
                 with contextlib.suppress(OSError):
                     self._has_asked = not self._send(WorkRequest.CANCEL)
 
+    def _withdraw(self) -> Steps[None]:
+        """Return the jobs that were granted for an interrupted `get`, unless another one waits for them."""
+        if not self._getters:
+            # The result arrives after all jobs that were granted before the cluster saw the withdrawal.
+            self._has_asked = False
+            yield from self._call(WorkRequest.CANCEL, 0, b"", 0.0)
+        if not self._getters:
+            yield from self._return_prefetched(0.0)
+
     def _settle(self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None) -> Steps[None]:
         if any(job._queue is not self for job in jobs):
             raise InvalidParamError(self._what, advice="acknowledge a job on the WorkQueue that returned it")
@@ -341,7 +363,7 @@ class WorkQueue(Closing):
         """Return the unacknowledged jobs to the queue, and disconnect.  It is safe to repeat."""
         try:
             with contextlib.suppress(CsException):
-                self._run(self._return_prefetched())
+                self._run(self._return_prefetched(CLOSE_TIMEOUT))
         finally:
             self._connection.close()
 
@@ -349,14 +371,14 @@ class WorkQueue(Closing):
         """The asyncio form of `close`."""
         try:
             with contextlib.suppress(CsException):
-                await self._arun(self._return_prefetched())
+                await self._arun(self._return_prefetched(CLOSE_TIMEOUT))
         finally:
             self._connection.close()
 
-    def _return_prefetched(self) -> Steps[None]:
+    def _return_prefetched(self, timeout: float) -> Steps[None]:
         """Return the jobs that the program has not seen, so that their deliveries are not counted."""
         jobs, self._ready = list(self._ready.values()), {}
-        yield from self._settle(jobs, WorkOutcome.UNSEEN, CLOSE_TIMEOUT if self._has_quorum else 0.0)
+        yield from self._settle(jobs, WorkOutcome.UNSEEN, timeout if self._has_quorum else 0.0)
 
     def __repr__(self) -> str:
         return f"<libais.msg.WorkQueue {self.name!r}{' closed' if self.closed else ''}>"
