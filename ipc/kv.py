@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from aisexec_ipc.structure import NamedTuple
 
@@ -259,10 +259,10 @@ class Found(NamedTuple):
 
 
 class Branch(NamedTuple):
-    """The result of Txn."""
+    """The result of Txn. A nested one gives a Branch, typed as Any so that no other result needs a cast."""
 
     succeeded: bool
-    results: tuple[Found | Branch, ...]
+    results: tuple[Found | Any, ...]
 
 
 class Lease(NamedTuple):

@@ -17,7 +17,7 @@ import asyncio
 import contextlib
 import functools
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from libais import clm, lck, quorum
 from libais._common.closing import Closing
@@ -25,7 +25,7 @@ from libais._common.sa_types import Name
 from libais._common.threads import cancellable
 from libais.connection.base import Opening
 from libais.connection.locks import Leadership, Lock, LockLostError
-from libais.connection.queues import Job, Queue
+from libais.connection.queues import Job, Queue, QueueOptions
 from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings
 from libais.connection.streams import Events, Group
@@ -142,7 +142,10 @@ class Connection(Closing):
 
         Raises TimeoutError, NoQuorumError, and `libais.lck.DeadlockError` if the holder waits for the caller.
         """
-        return self._lock(name, timeout, shared, lck._owner())
+        return self._lock(name, timeout, shared, self._owner())
+
+    def _owner(self) -> int:
+        return lck._owner(self._session.waiter)
 
     def _lock(self, name: str, timeout: float | None, shared: bool, owner: int) -> Lock:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Lock:
@@ -154,7 +157,7 @@ class Connection(Closing):
 
     def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Leadership:
         """Wait to become the leader for `name`, and publish `value`.  Raises the errors of `lock`."""
-        return self._lead(name, value, timeout, lck._owner())
+        return self._lead(name, value, timeout, self._owner())
 
     def _lead(self, name: str, value: Name, timeout: float | None, owner: int) -> Leadership:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Leadership:
@@ -167,7 +170,7 @@ class Connection(Closing):
         """Return the leader for `name` as this node knows it, or None."""
         return self._session.locks.call(f"leader {name!r}", lambda handle: handle.who_leads(name), timeout)
 
-    def queue(self, name: str, *, timeout: float | None = None, **options: Any) -> Queue:
+    def queue(self, name: str, *, timeout: float | None = None, **options: Unpack[QueueOptions]) -> Queue:
         """Declare a work queue, as a sender or as one of its workers.
 
         options: those of `libais.msg.Handle.work_queue`, such as `durable`, `ack_timeout` and `prefetch`.
@@ -223,17 +226,19 @@ class AsyncConnection(Closing):
 
     def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Opening[Lock]:
         """See `Connection.lock`.  A cancelled task does not acquire the lock."""
-        return Opening(functools.partial(self.blocking._lock, name, timeout, shared, lck._owner()))
+        return Opening(functools.partial(self.blocking._lock, name, timeout, shared, self.blocking._owner()))
 
     def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Opening[Leadership]:
         """See `Connection.leader`."""
-        return Opening(functools.partial(self.blocking._lead, name, value, timeout, lck._owner()))
+        return Opening(functools.partial(self.blocking._lead, name, value, timeout, self.blocking._owner()))
 
     async def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """See `Connection.who_leads`."""
         return await cancellable(lambda: self.blocking.who_leads(name, timeout))
 
-    def queue(self, name: str, *, timeout: float | None = None, **options: Any) -> Opening[Queue]:
+    def queue(
+        self, name: str, *, timeout: float | None = None, **options: Unpack[QueueOptions]
+    ) -> Opening[Queue]:
         """See `Connection.queue`."""
         return Opening(lambda: self.blocking.queue(name, timeout=timeout, **options))
 

@@ -7,10 +7,11 @@ import itertools
 import math
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from aisexec_ipc.layout import Buffer
 from libais import msg
+from libais._common.sa_types import Name
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
 from libais.connection.streams import Stream
 from libais.errors import CsException
@@ -18,6 +19,17 @@ from libais.limits import ANSWER_MARGIN
 
 JOBS_AT_ONCE: Final = 1000
 """`put_many` sends this many jobs within one timeout.  After a restart of the daemon, it repeats no more."""
+
+
+class QueueOptions(TypedDict, total=False):
+    """The options of `libais.msg.Handle.work_queue`, for type checkers."""
+
+    durable: bool
+    size: int | None
+    ack_timeout: float | None
+    max_deliveries: int | None
+    dead_letter: Name | None
+    prefetch: int
 
 
 class Job:
@@ -124,7 +136,7 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
         return self._hold(self._link.wait(f"receiving from {self._what}", msg.WorkQueue.get, timeout))
 
     async def aget(self, timeout: float | None = None) -> Job:
-        """The asyncio form of `get`.  Cancelling it loses no job."""
+        """The asyncio form of `get`.  If it is cancelled, its job returns to the queue uncounted."""
         what = f"receiving from {self._what}"
         return self._hold(await self._link.await_action(what, msg.WorkQueue.aget, timeout))
 

@@ -14,13 +14,9 @@ from aisexec_ipc.kv import (
     TO_THE_END,
     Answer,
     Branch,
-    Compare,
-    Delete,
     Entry,
     Event,
     Found,
-    Put,
-    Range,
     Relation,
     Request,
     Target,
@@ -33,6 +29,7 @@ from libais._common.closing import Closing
 from libais._common.timeouts import end_of
 from libais.errors import LibraryError
 from libais.kv._errors import CompactedError, LeaseLostError, OutcomeUnknownError, describe
+from libais.kv._items import Compare, Delete, Put, Range
 from libais.kv._operations import Operations
 from libais.kv._pipeline import CONNECTION_LOST, Calls, Pipeline
 

@@ -62,7 +62,7 @@ from aisexec_ipc.layouts.lck import (
     LckWaitRequest,
 )
 from aisexec_ipc.layouts.sa import name_of
-from aisexec_ipc.waiting import Waiter
+from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.sa_types import Name, decode, encode, packed_name, to_time
 from libais._common.threads import in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
@@ -115,11 +115,16 @@ _thread = _Thread()
 _tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 
 
-def _owner() -> int:
-    """Return the owner id of the current asyncio task or thread, which deadlock detection uses."""
+def _owner(waiter: Waiter) -> int:
+    """Return the owner id of the current asyncio task, greenlet or thread, which deadlock detection uses."""
     asyncio = sys.modules.get("asyncio")
     loop = asyncio and asyncio._get_running_loop()  # unlike get_running_loop, it raises no exception
     task = asyncio and loop and asyncio.current_task(loop)
+    if task is None and isinstance(waiter, GeventWaiter):
+        from gevent import getcurrent
+
+        # `_thread` cannot tell greenlets apart if gevent patches the process after this import, or never.
+        task = getcurrent()
     return _thread.number if task is None else _tasks.setdefault(task, next(_threads))
 
 
@@ -326,7 +331,7 @@ class Handle(WaitingHandle[Lost]):
     def _pending(self, lock: Callable[[int, int], L]) -> PendingLock[L]:
         from libais.lck._pending import PendingLock
 
-        owner, number = _owner(), next(self._numbers)
+        owner, number = _owner(self._waiter), next(self._numbers)
         return PendingLock(lambda: lock(owner, number), lambda: self._unlock(number))
 
     def _lock(
@@ -348,7 +353,7 @@ class Handle(WaitingHandle[Lost]):
             LCK_LOCK_REQUEST.size,
             resource,
             number,
-            _owner() if owner is None else owner,
+            _owner(self._waiter) if owner is None else owner,
             0,
             to_time(timeout),
             mode,
@@ -479,7 +484,7 @@ class Handle(WaitingHandle[Lost]):
         value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
         Raises the errors of `exclusive` and of checkpoints.
         """
-        return self._lead(name, value, timeout, _owner(), next(self._numbers))
+        return self._lead(name, value, timeout, _owner(self._waiter), next(self._numbers))
 
     def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
         """Become the leader for `name` with `async with` or `await`.  See `leader`."""
