@@ -99,8 +99,12 @@ def test_second_candidate_waits_for_the_first(etcdctl, command):
 def test_endpoint_health_status_and_members(etcdctl, url):
     assert etcdctl("endpoint", "health")[:3] == [url, "is", "healthy:"]
     assert "true," in etcdctl("endpoint", "status")
-    assert f"{url}," in etcdctl("member", "list")
+    assert etcdctl("member", "list").count(f"{url},") == 2  # as its peer URL and its client URL
 
 
 def test_unserved_call_is_unimplemented(etcdctl):
     assert "Unimplemented" in etcdctl("user", "list", status=1)
+
+
+def test_snapshot_names_the_backup_command(etcdctl, tmp_path):
+    assert "aisctl state backup" in " ".join(etcdctl("snapshot", "save", str(tmp_path / "db"), status=5))

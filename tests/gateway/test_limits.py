@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing, suppress
 
 import pytest
 from h2.settings import SettingCodes
+from hyperframe.frame import GoAwayFrame
 
 from aisexec_tools.gateway import limits
 from tests.gateway.clients import GrpcClient, JsonClient, encode, frame
@@ -121,6 +122,23 @@ def test_transactions_have_eight_levels(url, kind):
 def test_grpc_timeout_ends_a_call(url):
     with closing(GrpcClient(url)) as client:
         assert client.read(client.open("watch", ("grpc-timeout", "10m")), "watch")["code"] == 4
+
+
+def test_open_call_finishes_after_a_graceful_goaway(url):
+    with closing(GrpcClient(url)) as client:
+        stream = client.open("kv/put")
+        client.h2.send_data(stream, encode("kv/put", {"key": b64(b"draining")}), end_stream=True)
+        client.sock.sendall(client.h2.data_to_send() + GoAwayFrame().serialize())
+        assert "header" in client.read(stream, "kv/put")
+        assert client.read(stream, "kv/put")["code"] == 0
+
+
+def test_goaway_with_an_error_closes_the_connection(url):
+    with closing(GrpcClient(url)) as client:
+        stream = client.open("watch")
+        client.sock.sendall(client.h2.data_to_send() + GoAwayFrame(error_code=2).serialize())
+        with pytest.raises(ConnectionError):
+            client.read(stream, "watch")
 
 
 def too_many_streams(client):

@@ -14,8 +14,8 @@ from aisexec_tools.gateway.messages import Fields
 from aisexec_tools.gateway.store import Store
 from aisexec_tools.gateway.watches import WatchStream
 
-ETCD_VERSION: Final = "3.5.13"
-"""Clients choose paths and features by it. From this one on, Kubernetes trusts progress requests."""
+ETCD_VERSION: Final = "3.5.24"
+"""Clients choose paths and features by it. kubeadm refuses an older external etcd."""
 CLUSTER_VERSION: Final = "3.5.0"
 
 

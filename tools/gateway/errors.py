@@ -75,3 +75,10 @@ UNIMPLEMENTED: Final = Status(Code.UNIMPLEMENTED, "aisexec-gateway does not serv
 DEADLINE_EXCEEDED: Final = Status(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 BACKLOG: Final = Status(Code.UNAVAILABLE, "aisexec-gateway: too many unread answers; read them faster")
 """The call may have taken effect, which clients assume for this code."""
+
+
+def unserved(path: bytes) -> Status:
+    """Return the status for the gRPC or JSON path of a call that the gateway does not serve."""
+    if path.lower().endswith(b"maintenance/snapshot"):
+        return Status(Code.UNIMPLEMENTED, f"{UNIMPLEMENTED.text}; on a node, run: aisctl state backup FILE")
+    return UNIMPLEMENTED

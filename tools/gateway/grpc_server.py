@@ -33,6 +33,7 @@ from aisexec_tools.gateway.errors import (
     Code,
     Status,
     invalid,
+    unserved,
 )
 from aisexec_tools.gateway.log import log_rarely
 from aisexec_tools.gateway.messages import CLASSES, Fields
@@ -60,6 +61,13 @@ _CONFIGURATION: Final = H2Configuration(
 )
 
 
+class _Connection(H2Connection):
+    """h2 refuses to send after any GOAWAY, but open streams may finish after a graceful one (RFC 9113)."""
+
+    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[events.Event]]:
+        return super()._receive_goaway_frame(frame) if frame.error_code else ([], [])
+
+
 class GrpcCall:
     """One stream. It implements `Client`."""
 
@@ -83,9 +91,10 @@ class GrpcCall:
 
     def begin(self) -> None:
         """Start the call, or refuse it."""
-        peer, method = self._owner.peer, BY_GRPC_PATH.get(self._headers.get(b":path", b""))
+        peer, path = self._owner.peer, self._headers.get(b":path", b"")
+        method = BY_GRPC_PATH.get(path)
         if peer.refusal is not None or method is None:
-            self.end(peer.refusal or UNIMPLEMENTED)
+            self.end(peer.refusal or unserved(path))
         elif not self._headers.get(b"content-type", b"").startswith(b"application/grpc"):
             self.end(UNIMPLEMENTED)
         else:
@@ -190,7 +199,7 @@ class GrpcConnection:
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
-        self._h2 = H2Connection(_CONFIGURATION)
+        self._h2 = _Connection(_CONFIGURATION)
         self._calls: dict[int, GrpcCall] = {}
         self._ready: dict[int, GrpcCall] = {}
         """The calls that have something to send, in the order of their turns."""

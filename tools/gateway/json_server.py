@@ -12,7 +12,7 @@ from gevent.event import Event
 from aisexec_tools.gateway import api, json_codec
 from aisexec_tools.gateway.access import FOREIGN_HOST, FROM_BROWSER, is_loopback_host
 from aisexec_tools.gateway.api import Method
-from aisexec_tools.gateway.errors import BACKLOG, UNIMPLEMENTED, CallError, Code, Status
+from aisexec_tools.gateway.errors import BACKLOG, CallError, Code, Status, unserved
 from aisexec_tools.gateway.http_reader import Head, Reader
 from aisexec_tools.gateway.json_codec import dumps
 from aisexec_tools.gateway.limits import STREAM_BYTES_MAX
@@ -179,7 +179,7 @@ def _serve_request(peer: Peer, reader: Reader) -> bool:
     if (head.verb, head.path) == (b"GET", b"/health"):
         return JsonCall(peer, head, api.STATUS).run(b"")
     if (head.verb, head.path) != (b"GET", b"/version"):
-        raise CallError(UNIMPLEMENTED)
+        raise CallError(unserved(head.path))
     versions = dumps({"etcdserver": api.ETCD_VERSION, "etcdcluster": api.CLUSTER_VERSION})
     peer.send(_response(HTTPStatus.OK, versions.encode(), is_last=head.is_last))
     return not head.is_last

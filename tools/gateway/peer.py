@@ -81,8 +81,10 @@ class Peer:
         urls = {nodeid: f"{scheme}://{host.decode('ascii', 'replace') or self._at(self._address)}"}
         if not ipaddress.ip_address(self._address).is_loopback:
             urls = {key: f"{scheme}://{self._at(one.address)}" for key, one in nodes.items()} | urls
+        names = {key: nodes[key].name if key in nodes else f"node{key}" for key in urls}
+        # The nodes have no peer port, but every member of etcd has a peer URL, and tools rely on that.
         return [
-            {"ID": key, "name": nodes[key].name if key in nodes else f"node{key}", "clientURLs": [url]}
+            {"ID": key, "name": names[key], "peerURLs": [url], "clientURLs": [url]}
             for key, url in urls.items()
         ]
 
