@@ -236,7 +236,11 @@ class Driver:
         yield from flatten("stats.ipcs.global", self._server.stats)
         yield from self._executive.counters()
 
-    # Zero-copy buffers for the services (aisexec.node.context.Buffers).
+    # The clients' buffers, for the services (aisexec.node.context.Buffers).
+
+    def queued_bytes(self, client: int) -> int:
+        conn = self._server.connections.get(client)
+        return 0 if conn is None else conn.queue_bytes
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
         self._server.connections[client].open_buffer(path, size)

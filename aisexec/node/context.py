@@ -37,8 +37,9 @@ _NO_RESOURCES = int(CsError.NO_RESOURCES)
 
 
 class Buffers(Protocol):
-    """The zero-copy buffers of clients. `Context` documents the methods."""
+    """The zero-copy buffers and event queues of clients. `Context` documents the methods."""
 
+    def queued_bytes(self, client: int) -> int: ...
     def open_buffer(self, client: int, path: str, size: int) -> None: ...
     def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes: ...
     def release_buffer(self, client: int, cookie: int) -> None: ...
@@ -255,6 +256,9 @@ class ServiceContext:
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self._executive.emit(Shutdown(reason, exit_code, leave))
+
+    def queued_bytes(self, client: int) -> int:
+        return self._executive.buffers.queued_bytes(client)
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
         self._executive.buffers.open_buffer(client, path, size)

@@ -48,5 +48,8 @@ class Memory:
             raise ValueError("outside")
         return bytes(buffer[offset : offset + size])
 
+    def queued_bytes(self, client):
+        return 0
+
     def release_buffer(self, client, cookie):
         del self.buffers[client, cookie]

@@ -22,10 +22,11 @@ from aisexec_tools.gateway.log import log
 RECONNECT_INTERVAL: Final = 0.1
 RING_FULL_PAUSE: Final = 0.001
 SILENCE_MAX: Final = kv.CALL_TIMEOUT + 2.0
-"""The daemon answers each call within CALL_TIMEOUT. After this time, it counts as hung."""
+"""The daemon answers within CALL_TIMEOUT, or sends earlier answers. After this silence it counts as hung."""
 PROBE_INTERVAL: Final = 2.0
 """While there are watches but no calls, the daemon is asked this often, so that a hang ends the watches."""
-EVENTS_PER_TURN: Final = 256
+BYTES_PER_TURN: Final = 256 * 1024
+"""After reading this much from the daemon, the gateway lets its clients' connections send."""
 
 Callback: TypeAlias = Callable[[Answer], None]
 """It runs in the greenlet that reads all answers, so it must not block."""
@@ -48,6 +49,7 @@ class Store:
         self.has_tried = Event()
         """Set once the first attempt to connect has ended."""
         self._last_number = 0
+        self._heard_at = 0.0
         self._pending: dict[int, Pending] = {}
         self._pending_bytes = 0
         self._watches: dict[int, Callback] = {}
@@ -146,11 +148,12 @@ class Store:
             while True:
                 hub.wait(readable)
                 taken = 0
-                while taken < EVENTS_PER_TURN and (event := connection.take_event()) is not None:
-                    taken += 1
+                while taken < BYTES_PER_TURN and (event := connection.take_event()) is not None:
+                    taken += len(event)
                     if (answer := assembler.feed(event)) is not None:
                         self._on_answer(answer)
                 if taken:
+                    self._heard_at = time.monotonic()
                     connection.acknowledge()
                 else:
                     connection.wait_event(0)  # raises IpcError if the daemon has gone
@@ -177,10 +180,10 @@ class Store:
             oldest = next(iter(self._pending.values()), None)
             if oldest is None and self._watches:
                 self._enqueue(kv.Status(), _ignore)
-            if oldest is not None and oldest is suspect:
+            is_overdue = oldest and time.monotonic() - max(oldest.since, self._heard_at) > SILENCE_MAX
+            if is_overdue and oldest is suspect:
                 raise IpcError(errno.ETIME, f"it has not answered for {SILENCE_MAX:g} s")
             # Look twice: if this process was paused itself, the answer is already waiting.
-            is_overdue = oldest is not None and time.monotonic() - oldest.since > SILENCE_MAX
             suspect = oldest if is_overdue else None
 
 

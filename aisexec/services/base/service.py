@@ -238,6 +238,9 @@ class Context(Protocol):
     def batches(self) -> Batches:
         """The event batches that compiled code writes for clients."""
 
+    def queued_bytes(self, client: int) -> int:
+        """Return the size of the events of earlier turns that wait for room in a client's ring."""
+
     def open_buffer(self, client: int, path: str, size: int) -> None:
         """Map a client's zero-copy buffer. Raise OSError if the buffer is not acceptable."""
 

@@ -164,6 +164,9 @@ class StageContext:
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self.shutdowns.append((reason, exit_code, leave))
 
+    def queued_bytes(self, client: int) -> int:
+        return 0
+
     def open_buffer(self, client: int, path: str, size: int) -> None:
         raise FileNotFoundError(path)
 

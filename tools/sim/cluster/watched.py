@@ -73,7 +73,10 @@ class WatchedNode(Protocol):
 
 
 class NoBuffers:
-    """Rejects zero-copy buffers, which simulated clients do not use."""
+    """Rejects zero-copy buffers, which simulated clients do not use. They read each event at once."""
+
+    def queued_bytes(self, client: int) -> int:
+        return 0
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
         raise FileNotFoundError(path)

@@ -1,13 +1,15 @@
-"""Sends answers to clients in order, and spreads long ones over several turns of the loop."""
+"""Sends answers to clients in order, over several turns of the loop and no faster than each client reads."""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from aisexec.services.base.service import Context
-from aisexec_ipc.kv import Answer, Branch, Changes, Found, Lease, Leases, Result
+from aisexec_ipc.kv import STORE_BYTES_MAX, Answer, Branch, Changes, Found, Lease, Leases, Result
 from aisexec_ipc.kv_codec import answer_pieces, part_header
 
 PART_BYTES: Final = 128 * 1024
@@ -15,6 +17,16 @@ TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
+AHEAD_BYTES: Final = 2 * 1024 * 1024
+"""No more is encoded for a client while this much waits for room in its ring."""
+POLL_MIN, POLL_MAX = 0.001, 0.02
+"""The bounds, in seconds, of the pause between two checks whether such a client has read."""
+UNREAD_TIMEOUT: Final = 30.0
+"""A client is disconnected if it reads nothing for this many seconds while its answers wait."""
+LAG_BYTES_MAX: Final = 256 * 1024 * 1024
+"""It is also disconnected if this much was written since its oldest answer, which keeps old values alive."""
+ANSWER_BYTES_MAX: Final = 2 * STORE_BYTES_MAX
+"""The keys and values in one answer. Only a transaction that reads the same keys repeatedly can have more."""
 
 
 def keys_in(result: Result) -> int:
@@ -25,6 +37,13 @@ def keys_in(result: Result) -> int:
         case Branch(results=results):
             return sum(map(keys_in, results))
     return 0
+
+
+def bytes_in(result: Found | Branch) -> int:
+    """Return the size of the keys and values in a result."""
+    if isinstance(result, Branch):
+        return sum(map(bytes_in, result.results))
+    return sum(sum(map(len, map(attrgetter(name), result.entries))) for name in ("key", "value"))
 
 
 def _is_short(result: Result) -> bool:
@@ -42,48 +61,68 @@ def _events(answer: Answer) -> Iterator[bytes]:
     yield part_header(len(unsent), has_more=False) + unsent
 
 
+@dataclass(slots=True)
+class _Backlog:
+    """The unsent answers of one client, each with its keys and the value of `Answers.written` at its time."""
+
+    sent_at: float
+    answers: deque[tuple[Iterator[bytes], int, int]] = field(default_factory=deque)
+
+
 class Answers:
     """The unsent answers of all clients. An answer holds immutable entries, so it can be encoded later."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._unsent: dict[int, deque[tuple[Iterator[bytes], int]]] = {}
+        self._unsent: dict[int, _Backlog] = {}
+        self._blocked: dict[int, _Backlog] = {}
+        """The clients that have to read before more is encoded for them. They are not in `_unsent`."""
         self.keys = 0
         """The keys and events in all unsent answers."""
+        self.written = 0
+        """The size of all writing calls so far, which the owner counts."""
         self._bytes_left = TURN_BYTES
-        self._is_paused = False
+        self._is_paused = self._is_polling = False
 
     def send(self, client: int, answer: Answer) -> None:
         """Send an answer behind the client's earlier ones."""
-        if not self._unsent and not self._is_paused and _is_short(answer.result):
-            body = b"".join(answer_pieces(answer))
-            self._context.event(client, part_header(len(body), has_more=False), body)
-            return
-        unsent = self._unsent.setdefault(client, deque())
-        if len(unsent) >= UNSENT_MAX:
+        backlog = self._unsent.get(client) or self._blocked.get(client)
+        if backlog is None:
+            if not self._is_paused and _is_short(answer.result):
+                body = b"".join(answer_pieces(answer))
+                self._context.event(client, part_header(len(body), has_more=False), body)
+                return
+            backlog = self._unsent[client] = _Backlog(self._context.now)
+        elif len(backlog.answers) >= UNSENT_MAX:
             self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
             return
         keys = keys_in(answer.result)
-        unsent.append((_events(answer), keys))
+        backlog.answers.append((_events(answer), keys, self.written))
         self.keys += keys
         self._flush()
 
     def forget(self, client: int) -> None:
         """Drop the answers of a client that has disconnected."""
-        self.keys -= sum(keys for _, keys in self._unsent.pop(client, ()))
+        if backlog := self._unsent.pop(client, None) or self._blocked.pop(client, None):
+            self.keys -= sum(keys for _, keys, _ in backlog.answers)
 
     def _flush(self) -> None:
         while self._unsent and not self._is_paused:
             client = next(iter(self._unsent))
-            unsent = self._unsent.pop(client)
-            event = next(unsent[0][0], None)
+            backlog = self._unsent.pop(client)
+            if self._context.queued_bytes(client) >= AHEAD_BYTES:
+                self._blocked[client] = backlog
+                self._poll_later(POLL_MIN)
+                continue
+            event = next(backlog.answers[0][0], None)
             if event is None:
-                self.keys -= unsent.popleft()[1]
+                self.keys -= backlog.answers.popleft()[1]
             else:
                 self._context.event(client, event)
                 self._bytes_left -= len(event)
-            if unsent:
-                self._unsent[client] = unsent  # at the end, so that the clients take turns
+                backlog.sent_at = self._context.now
+            if backlog.answers:
+                self._unsent[client] = backlog  # at the end, so that the clients take turns
             if self._bytes_left <= 0:
                 self._is_paused = True
                 self._context.call_later(0.0, self._resume)
@@ -91,3 +130,22 @@ class Answers:
     def _resume(self) -> None:
         self._is_paused, self._bytes_left = False, TURN_BYTES
         self._flush()
+
+    def _poll_later(self, pause: float) -> None:
+        if not self._is_polling:
+            self._is_polling = True
+            self._context.call_later(pause, self._poll)
+
+    def _poll(self) -> None:
+        self._is_polling, context = False, self._context
+        for client, backlog in list(self._blocked.items()):
+            if self.written - backlog.answers[0][2] > LAG_BYTES_MAX:
+                context.close(client, f"is more than {LAG_BYTES_MAX} bytes behind the key-value store")
+            elif context.queued_bytes(client) < AHEAD_BYTES:
+                self._unsent[client] = self._blocked.pop(client)
+            elif context.now - backlog.sent_at > UNREAD_TIMEOUT:
+                context.close(client, f"has read no answer of the key-value store for {UNREAD_TIMEOUT:g} s")
+        self._flush()
+        if self._blocked:
+            waited = context.now - max(backlog.sent_at for backlog in self._blocked.values())
+            self._poll_later(min(max(waited, POLL_MIN), POLL_MAX))

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.data.kv.answers import Answers, keys_in
+from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, Answers, bytes_in, keys_in
 from aisexec.services.data.kv.calls import Call, Calls
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.watches import Caller, Watches
@@ -95,7 +95,8 @@ class Clients:
         """Tell clients of the calls up to the committed position."""
         while self._uncommitted and self._uncommitted[0].position <= stored:
             one = self._uncommitted.popleft()
-            _, self._header, outcome, call, _ = one
+            _, self._header, outcome, call, size = one
+            self._answers.written += size
             self._uncommitted_bytes -= one.weight
             if call is not None:
                 self._uncommitted_keys -= keys_in(outcome.result)
@@ -109,7 +110,7 @@ class Clients:
             elif outcome.events:
                 self.watches.publish(outcome.events, revision)
             if call is not None and self.calls.remove(call):
-                self._answer(call.caller, outcome.result)
+                self._answer(call.caller, _within_limit(call, outcome.result))
 
     def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
         if len(self.watches) >= kv.WATCHES_MAX:
@@ -142,3 +143,11 @@ class Clients:
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""
         self.watches.end_all(Failure(error))
+
+
+def _within_limit(call: Call, result: Result) -> Result:
+    """Return the result, or a failure if its answer would exhaust the client's memory."""
+    if type(result) is not kv.Branch or bytes_in(result) <= ANSWER_BYTES_MAX:
+        return result
+    # Every other error promises that a write has not taken effect.
+    return Failure(Error.TIMEOUT if kv.may_write(call.request) else Error.TOO_LARGE)

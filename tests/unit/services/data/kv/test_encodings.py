@@ -33,6 +33,7 @@ def test_request_survives_encoding(request_):
 def connected():
     """Return a context, and the list to which it adds each client's complete answers."""
     context, received, assemblers = Mock(nodeid=1), [], {}
+    context.queued_bytes.return_value = 0
 
     def event(client, *parts):
         if answer := assemblers.setdefault(client, Assembler()).feed(b"".join(parts)):
@@ -69,6 +70,39 @@ def test_long_answer_is_spread_over_turns_and_lets_other_clients_pass():
         context.call_later.call_args.args[1]()
     assert [(client, answer.result) for client, answer in received] == [(2, ()), (1, long), (1, ())]
     assert turns >= 3_600_000 // answers.TURN_BYTES
+
+
+def blocked_behind_a_long_answer():
+    """Client 1 does not read. Return the context, the answers that have arrived, and the sender."""
+    context, received = connected()
+    context.now = 0.0
+    context.queued_bytes.side_effect = lambda client: answers.AHEAD_BYTES * (client == 1)
+    sender = answers.Answers(context)
+    for client, result in (1, kv.Found(3, 1, (ENTRY,))), (1, kv.Found(4, 0)), (2, kv.Done()):
+        sender.send(client, Answer(9, HEADER, result))
+    return context, received, sender
+
+
+def test_answers_wait_for_their_own_reader_only():
+    context, received, sender = blocked_behind_a_long_answer()
+    context.call_later.call_args.args[1]()
+    assert [client for client, _ in received] == [2]
+    context.queued_bytes.side_effect = lambda client: 0
+    context.call_later.call_args.args[1]()
+    assert [answer.result.revision for _, answer in received[1:]] == [3, 4]
+    assert (sender.keys, context.close.call_count) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "written"), [(answers.UNREAD_TIMEOUT + 1, 0), (0, answers.LAG_BYTES_MAX + 1)]
+)
+def test_client_that_does_not_read_is_disconnected(seconds, written):
+    context, _, sender = blocked_behind_a_long_answer()
+    context.now, sender.written = seconds, written
+    context.call_later.call_args.args[1]()
+    assert [call.args[0] for call in context.close.call_args_list] == [1]
+    sender.forget(1)
+    assert sender.keys == 0
 
 
 def test_any_request_is_answered_or_ends_its_connection():

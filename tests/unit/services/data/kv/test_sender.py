@@ -32,6 +32,7 @@ def store():
 
 def queued(requests):
     context = Mock(nodeid=1, now=0.0)
+    context.queued_bytes.return_value = 0
     clients = Clients(context)
     clients.calls.pipelines.add(Client(1, 1, 0, 0))
     for number, request in enumerate(requests):
