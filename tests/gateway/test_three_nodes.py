@@ -1,7 +1,7 @@
 """Three real nodes, each with a TLS gateway, lose and regain quorum."""
 
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from itertools import islice
 
 import pytest
@@ -120,3 +120,20 @@ def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
 
     cluster.heal()
     assert write(minority) > last
+
+
+@pytest.mark.tier("all")
+def test_gateway_refuses_connections_until_its_new_daemon_serves(cluster, gateways, tmp_path):
+    def connect():
+        with suppress(ConnectionRefusedError):
+            return gateways.connect(JsonClient, 1)
+
+    log = tmp_path / "gateways.log"
+    cluster[1].stop()
+    cluster.partition([1], [2, 3])
+    before = len(log.read_text())
+    cluster[1].start()
+    wait_until(lambda: "Refusing connections" in log.read_text()[before:], TIMEOUT, log.read_text)
+    assert connect() is None
+    cluster.heal()
+    assert wait_until(connect, TIMEOUT, log.read_text).request("GET", "/health")[0] == 200

@@ -11,7 +11,6 @@ free port. Without TLS, it admits root, its own user and the users of rights.sto
 from __future__ import annotations
 
 import argparse
-import errno
 import gc
 import os
 import resource
@@ -21,6 +20,7 @@ from importlib.util import find_spec
 from typing import Final
 
 import gevent
+from gevent.util import wrap_errors
 
 from aisexec.config.gateway import Gateway, read_gateway
 from aisexec.config.paths import DEFAULT_PATH, config_path
@@ -29,6 +29,7 @@ from aisexec.version import VERSION
 from aisexec_tools.gateway.access import tls_context, tls_problem
 from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX
 from aisexec_tools.gateway.log import PROGRAM, log
+from aisexec_tools.gateway.port import Port, PortError
 from aisexec_tools.gateway.store import Store
 
 EXIT_FAILURE: Final = 1
@@ -80,20 +81,16 @@ def _serve(settings: Gateway) -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(FILES_NEEDED, hard)), hard))
     store = Store()
     server = Server(settings, context, store)
+    ports = [Port(listener) for listener in settings.listeners]
     jobs = [gevent.spawn(store.run), gevent.spawn(server.run)]
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, jobs[0].kill)
-    jobs[0].link(lambda job: store.has_tried.set())  # a signal may end the first attempt
-    store.has_tried.wait()
-    for listener in settings.listeners:
-        try:
-            print(f"{PROGRAM}: {server.listen(listener)}", flush=True)
-        except OSError as error:
-            advice = "; stop the other server, such as etcd" if error.errno == errno.EADDRINUSE else ""
-            log(f"cannot listen on {listener.address} port {listener.port}: {error.strerror}{advice}")
-            return EXIT_FAILURE
+    jobs.append(gevent.spawn(wrap_errors((PortError,), lambda: server.accept(ports))))
     gc.freeze()
-    return 0 if gevent.joinall(jobs, count=1)[0].successful() else EXIT_FAILURE
+    ended = gevent.joinall(jobs, count=1)[0]
+    if isinstance(ended.value, PortError):
+        raise ended.value
+    return 0 if ended.successful() else EXIT_FAILURE
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -104,6 +101,9 @@ def main(arguments: list[str] | None = None) -> int:
     except StartError as error:
         log(str(error))
         return EXIT_CONFIG
+    except PortError as error:
+        log(str(error))
+        return EXIT_FAILURE
 
 
 if __name__ == "__main__":

@@ -5,11 +5,12 @@ from __future__ import annotations
 import socket
 import ssl
 import time
+from collections.abc import Sequence
 from functools import partial
+from itertools import count
 from typing import Any, Final
 
 import gevent
-import gevent.socket
 from gevent.server import StreamServer
 
 from aisexec.config.gateway import Gateway, Listener
@@ -18,11 +19,11 @@ from aisexec_tools.gateway.errors import TOO_MANY_REQUESTS
 from aisexec_tools.gateway.grpc_server import PREFACE, GrpcConnection
 from aisexec_tools.gateway.json_server import serve_json
 from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX, IDLE_TIMEOUT, Budget
-from aisexec_tools.gateway.log import log_rarely
+from aisexec_tools.gateway.log import PROGRAM, log_rarely
 from aisexec_tools.gateway.peer import Peer
+from aisexec_tools.gateway.port import Port
 from aisexec_tools.gateway.store import Store
 
-BACKLOG: Final = 1024
 TICK: Final = 0.5
 _TCP_OPTIONS: Final = (
     (socket.TCP_NODELAY, 1),
@@ -43,19 +44,27 @@ class Server:
         """The greenlet of each connection, oldest first."""
         self._admitted: dict[Peer, Any] = {}
 
-    def listen(self, listener: Listener) -> str:
-        """Begin to accept connections, and return the URL. Raises OSError."""
-        family = socket.AF_INET6 if ":" in listener.address else socket.AF_INET
-        sock = gevent.socket.socket(family)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if family == socket.AF_INET6:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        sock.bind((listener.address, listener.port))
-        sock.listen(BACKLOG)
-        sock.setblocking(False)
-        StreamServer(sock, partial(self._on_connection, listener)).start()
-        host = f"[{listener.address}]" if family == socket.AF_INET6 else listener.address
-        return f"{'https' if listener.has_tls else 'http'}://{host}:{sock.getsockname()[1]}"
+    def accept(self, ports: Sequence[Port]) -> None:
+        """Listen whenever the store serves. Raises PortError if another server has taken a port meanwhile.
+
+        Without its daemon, the gateway acts like a dead member of etcd, so that clients use another endpoint.
+        """
+        for round_number in count():
+            self._store.serves.wait()
+            servers = [
+                StreamServer(port.listen(), partial(self._on_connection, port.listener)) for port in ports
+            ]
+            for server, port in zip(servers, ports, strict=True):
+                server.start()
+                if not round_number:
+                    print(f"{PROGRAM}: {port.url}", flush=True)
+            self._store.is_lost.wait()
+            for server in servers:
+                server.close()
+            for port in ports:
+                port.bind()
+            for greenlet in (self._unadmitted | self._admitted).values():
+                greenlet.kill(block=False)
 
     def run(self) -> None:
         """Enforce the deadlines of all connections, for ever. This spares each call a timer of its own."""

@@ -6,6 +6,7 @@ import errno
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 import gevent
@@ -46,8 +47,8 @@ class Store:
 
     def __init__(self) -> None:
         self._is_connected = False
-        self.has_tried = Event()
-        """Set once the first attempt to connect has ended."""
+        self.serves, self.is_lost = Event(), Event()
+        """The first is set once a daemon has served a call. The second replaces it when that one is gone."""
         self._last_number = 0
         self._heard_at = 0.0
         self._pending: dict[int, Pending] = {}
@@ -100,22 +101,39 @@ class Store:
                 logged = ""
                 log("Connected to the daemon")
                 log(f"Lost the connection to the daemon: {self._serve(connection)}")
-            self.has_tried.set()
             gevent.sleep(RECONNECT_INTERVAL)
 
     def _serve(self, connection: Connection) -> str:
         """Use a connection until it fails, and return the reason."""
         self._is_connected = True
-        self.has_tried.set()
         jobs = [gevent.spawn(_until_lost, job, connection) for job in (self._send, self._read, self._probe)]
+        self._check_service(is_first=True)
         try:
             first = gevent.joinall(jobs, count=1)[0]
         finally:
             self._is_connected = False
+            self.serves.clear()
+            self.is_lost.set()
             gevent.killall(jobs)
             connection.close()
         self._fail_all()
         return str(first.value or first.exception)
+
+    def _check_service(self, *, is_first: bool = False) -> None:
+        if self._is_connected:
+            self._enqueue(kv.Status(), partial(self._on_checked, is_first))
+
+    def _on_checked(self, is_first: bool, answer: Answer) -> None:
+        if not self._is_connected:
+            return
+        # A cluster that has no store needs its operator, and clients should be told so.
+        if isinstance(answer.result, Failure) and answer.result.error is not Error.UNSUPPORTED:
+            if is_first:
+                log("Refusing connections until the store serves; see `aisctl status`")
+            gevent.spawn_later(RECONNECT_INTERVAL / 2, self._check_service)
+        elif not self.serves.is_set():
+            self.is_lost.clear()
+            self.serves.set()
 
     def _fail_all(self) -> None:
         pending, watches = self._pending, self._watches
