@@ -314,8 +314,11 @@ class WorkQueue(Closing):
             # The result arrives after all jobs that were granted before the cluster saw the withdrawal.
             self._has_asked = False
             yield from self._call(WorkRequest.CANCEL, 0, b"", 0.0)
-        if not self._getters:
-            yield from self._return_prefetched(0.0)
+        if self._ready and not self._getters:
+            # If the daemon takes no request now, the jobs stay here for the next `get`.
+            tags = pack_tags(list(self._ready))
+            if self._send(WorkRequest.SETTLE, next(self._calls), WorkOutcome.UNSEEN, tags):
+                self._ready.clear()
 
     def _settle(self, jobs: list[Job], outcome: WorkOutcome, timeout: float | None) -> Steps[None]:
         if any(job._queue is not self for job in jobs):
@@ -363,7 +366,7 @@ class WorkQueue(Closing):
         """Return the unacknowledged jobs to the queue, and disconnect.  It is safe to repeat."""
         try:
             with contextlib.suppress(CsException):
-                self._run(self._return_prefetched(CLOSE_TIMEOUT))
+                self._run(self._return_prefetched())
         finally:
             self._connection.close()
 
@@ -371,14 +374,14 @@ class WorkQueue(Closing):
         """The asyncio form of `close`."""
         try:
             with contextlib.suppress(CsException):
-                await self._arun(self._return_prefetched(CLOSE_TIMEOUT))
+                await self._arun(self._return_prefetched())
         finally:
             self._connection.close()
 
-    def _return_prefetched(self, timeout: float) -> Steps[None]:
+    def _return_prefetched(self) -> Steps[None]:
         """Return the jobs that the program has not seen, so that their deliveries are not counted."""
         jobs, self._ready = list(self._ready.values()), {}
-        yield from self._settle(jobs, WorkOutcome.UNSEEN, timeout if self._has_quorum else 0.0)
+        yield from self._settle(jobs, WorkOutcome.UNSEEN, CLOSE_TIMEOUT if self._has_quorum else 0.0)
 
     def __repr__(self) -> str:
         return f"<libais.msg.WorkQueue {self.name!r}{' closed' if self.closed else ''}>"

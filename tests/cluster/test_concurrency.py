@@ -7,6 +7,7 @@ import pytest
 
 import libais
 from aisexec_tools.testing import dev_node
+from libais import msg
 
 TIMEOUT = 60.0
 
@@ -81,3 +82,23 @@ def test_job_of_a_cancelled_task_returns_uncounted(node):
 
     with node.selected():
         asyncio.run(main())
+
+
+@pytest.mark.tier("ci")
+def test_job_that_cannot_be_returned_goes_to_the_next_get(node, monkeypatch):
+    """The daemon takes no request while its send queue is full."""
+
+    def interrupt(notice):
+        receive(notice)
+        if queue.prefetched:
+            monkeypatch.setattr(queue, "_send", lambda *request: False)
+            raise KeyboardInterrupt
+
+    with node.selected(), msg.Handle(retry_for=TIMEOUT) as handle, handle.work_queue("full") as queue:
+        queue.put(b"job")
+        receive = queue._channel._on_notice
+        monkeypatch.setattr(queue._channel, "_on_notice", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            queue.get(TIMEOUT)
+        monkeypatch.undo()
+        assert queue.get(0).deliveries == 1
