@@ -65,7 +65,10 @@ def _events(answer: Answer) -> Iterator[bytes]:
 class _Backlog:
     """The unsent answers of one client, each with its keys and the value of `Answers.written` at its time."""
 
-    sent_at: float
+    read_at: float
+    """When the client last made room for more."""
+    queued: int = 0
+    """The bytes that waited for room in its ring at the last check."""
     answers: deque[tuple[Iterator[bytes], int, int]] = field(default_factory=deque)
 
 
@@ -120,7 +123,7 @@ class Answers:
             else:
                 self._context.event(client, event)
                 self._bytes_left -= len(event)
-                backlog.sent_at = self._context.now
+                backlog.read_at = self._context.now
             if backlog.answers:
                 self._unsent[client] = backlog  # at the end, so that the clients take turns
             if self._bytes_left <= 0:
@@ -139,13 +142,16 @@ class Answers:
     def _poll(self) -> None:
         self._is_polling, context = False, self._context
         for client, backlog in list(self._blocked.items()):
+            before, backlog.queued = backlog.queued, context.queued_bytes(client)
+            if backlog.queued < before:
+                backlog.read_at = context.now
             if self.written - backlog.answers[0][2] > LAG_BYTES_MAX:
                 context.close(client, f"is more than {LAG_BYTES_MAX} bytes behind the key-value store")
-            elif context.queued_bytes(client) < AHEAD_BYTES:
+            elif backlog.queued < AHEAD_BYTES:
                 self._unsent[client] = self._blocked.pop(client)
-            elif context.now - backlog.sent_at > UNREAD_TIMEOUT:
+            elif context.now - backlog.read_at > UNREAD_TIMEOUT:
                 context.close(client, f"has read no answer of the key-value store for {UNREAD_TIMEOUT:g} s")
         self._flush()
         if self._blocked:
-            waited = context.now - max(backlog.sent_at for backlog in self._blocked.values())
+            waited = context.now - max(backlog.read_at for backlog in self._blocked.values())
             self._poll_later(min(max(waited, POLL_MIN), POLL_MAX))

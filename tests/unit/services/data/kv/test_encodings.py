@@ -105,6 +105,15 @@ def test_client_that_does_not_read_is_disconnected(seconds, written):
     assert sender.keys == 0
 
 
+def test_client_that_reads_slowly_stays_connected():
+    context, _, _ = blocked_behind_a_long_answer()
+    for left in (3, 2, 1, 0):
+        context.queued_bytes.side_effect = lambda client, left=left: answers.AHEAD_BYTES + left
+        context.now += answers.UNREAD_TIMEOUT - 1
+        context.call_later.call_args.args[1]()
+    assert not context.close.called
+
+
 def test_any_request_is_answered_or_ends_its_connection():
     context, received = connected()
     handle, draw = KeyValueSocket(context).requests()[0].handler, random.Random(1)
