@@ -40,7 +40,9 @@ CALLS_MAX: Final = 10_000
 CALL_BYTES_MAX: Final = 64 * 1024 * 1024
 """The size of those calls."""
 CALL_TIMEOUT: Final = 7.0
-"""The seconds for which a call or a watch waits while the store is paused. etcd has the same limit."""
+"""The seconds for which a call waits while the store is paused. etcd has the same limit."""
+WATCH_TIMEOUT: Final = 120.0
+"""The same for a watch on a node with quorum. It outlasts the default `fence_delay` and `fence_timeout`."""
 REVISION_JUMP: Final = 1_000_000_000
 """How far `aisctl state go-on` and a restore raise the revision, so that no number is used twice."""
 

@@ -55,3 +55,22 @@ def test_watch_beyond_the_limit_of_the_node_does_not_end_its_stream():
     assert [one.get("cancel_reason") for one in answers] == [None, "etcdserver: too many requests", None]
     assert all(one["created"] for one in answers)
     assert len(daemon.store._watches) == 2
+
+
+@pytest.mark.parametrize("request_", [CREATE, CLASSES["WatchRequest"](progress_request={})])
+@pytest.mark.parametrize("is_short", [True, False])
+def test_request_during_a_pause_ends_its_stream_only_if_the_pause_is_long(request_, is_short, monkeypatch):
+    if not is_short:
+        monkeypatch.setattr(kv, "WATCH_TIMEOUT", 0.0)
+    daemon, client = Daemon(), Mock()
+    stream = WatchStream(daemon.store, client)
+    stream.on_request(CREATE)
+    daemon.answer(daemon.take()[0], kv.Done())
+    stream.on_request(request_)
+    number, call = daemon.take()
+    daemon.answer(number, kv.Failure(kv.Error.TIMEOUT))
+    if is_short:
+        number, repeated = daemon.take()
+        assert repeated == call
+        daemon.answer(number, kv.Done())
+    assert (client.send.call_count, client.end.call_count) == ((2, 0) if is_short else (1, 1))

@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.config.explain import check_report, store_report
 from aisexec.config.store_pause import FENCE_TIME, longest_pause
+from aisexec.services.data.kv.engine import KeyValue
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
@@ -159,6 +160,57 @@ def test_call_times_out_while_synchronisation_waits_for_the_quorum_device():
     assert cluster.clients[2].ask(kv.Put(b"k")) == kv.Failure(kv.Error.TIMEOUT)
     assert cluster.nodes[2].executive.sync.running
     assert cluster.now - began == pytest.approx(kv.CALL_TIMEOUT, abs=0.1)
+
+
+def watch(cluster, nodeid):
+    """Start a watch of all keys, and return the list that receives its later answers."""
+    client = cluster.admit(cluster.nodes[nodeid], 4001, kv.SERVICE_NAME, StoreClient)
+    assert client.ask(kv.Watch(b"\0", kv.TO_THE_END)) == kv.Done()
+    client.answers.clear()
+    return client.answers
+
+
+def keys_in(answers):
+    assert all(isinstance(one.result, kv.Changes) for one in answers), answers[-1]
+    return [event.entry.key for one in answers for event in one.result.events]
+
+
+@pytest.mark.parametrize("setup", SETUPS)
+def test_watch_outlasts_the_loss_of_a_node(setup, monkeypatch):
+    monkeypatch.setattr(guard, "FENCE_TIME", 40.0)
+    cluster = Servers(*SETUPS[setup], token=3000)
+    answers = watch(cluster, 2)
+    cluster.pause(1)
+    cluster.write(2, b"after", b"1")
+    cluster.pass_time(0.1)
+    assert keys_in(answers) == [b"after"]
+
+
+def test_watch_continues_in_a_store_that_has_replaced_its_own():
+    cluster = Servers(*SETUPS["three"])
+    answers, store = watch(cluster, 3), cluster.nodes[3].executive.services[KeyValue.id].replica.store
+    cluster.pause(3)
+    for key in b"a", b"b":
+        cluster.write(1, key, b"1")
+    cluster.nodes[3].resume()
+    cluster.write(3, b"c", b"1")
+    cluster.pass_time(0.1)
+    assert cluster.nodes[3].executive.services[KeyValue.id].replica.store is not store
+    assert keys_in(answers) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize(
+    ("setup", "error", "seconds"),
+    [(SETUPS["three"], kv.Error.NO_QUORUM, 0), ((2, TWO_NODE, KEY), kv.Error.TIMEOUT, kv.WATCH_TIMEOUT)],
+    ids=["without-quorum", "without-a-fence"],
+)
+def test_watch_of_a_node_that_is_cut_off_ends(setup, error, seconds):
+    cluster = Servers(*setup)
+    answers, began = watch(cluster, 1), cluster.now
+    cluster.split_link([1], 0)
+    assert cluster.wait(lambda: bool(answers), seconds + 5)
+    assert cluster.now - began > seconds
+    assert [one.result for one in answers] == [kv.Failure(error)]
 
 
 def test_two_servers_without_a_fence_wait():

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -28,6 +30,7 @@ class Watcher(NamedTuple):
 
     call: int
     request: Any
+    is_created: bool = False
 
 
 class WatchStream:
@@ -38,6 +41,8 @@ class WatchStream:
         self._requests: deque[Any] = deque()
         self._request_bytes = 0
         self._is_busy = False
+        self._repeats_until = 0.0
+        """Until then, the current request is repeated while the store is paused."""
         self._is_closed = False
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
@@ -76,6 +81,7 @@ class WatchStream:
         while self._requests and not self._is_busy and not self._is_closed:
             request = self._requests.popleft()
             self._request_bytes -= request.ByteSize()
+            self._repeats_until = time.monotonic() + kv.WATCH_TIMEOUT
             try:
                 match request.WhichOneof(ONEOF):
                     case "create_request":
@@ -98,10 +104,20 @@ class WatchStream:
     def _on_reply(self, fields: Fields, answer: Answer) -> None:
         if self._is_closed:
             return
-        if isinstance(answer.result, Failure):
+        if not isinstance(answer.result, Failure):
+            self._finish_request(answer, fields)
+        elif not self._repeat(answer.result, partial(self._reply, fields)):
             self._fail(OF_STORE[answer.result.error])
-            return
-        self._finish_request(answer, fields)
+
+    def _repeat(self, failure: Failure, call: Callable[[], None]) -> bool:
+        """Repeat a call that a pause has outlasted, because its failure would end all watches."""
+        if failure.error is not Error.TIMEOUT or time.monotonic() >= self._repeats_until:
+            return False
+        try:
+            call()
+        except CallError:
+            return False
+        return True
 
     def _finish_request(self, answer: Answer, fields: Fields) -> None:
         self._send(answer, fields)
@@ -127,11 +143,14 @@ class WatchStream:
             while self._next_id in self._watchers:
                 self._next_id += 1
             watch_id, self._next_id = self._next_id, self._next_id + 1
-        watch = kv.Watch(key, request.range_end, request.start_revision, request.prev_kv)
-        call = self._store.call(watch, partial(self._on_answer, watch_id))
-        self._watchers[watch_id], self._is_busy = Watcher(call, request), True
+        self._begin(watch_id, request)
         if request.progress_notify and self._notifier is None:
             self._notifier = gevent.spawn(self._notify)
+
+    def _begin(self, watch_id: int, request: Any) -> None:
+        watch = kv.Watch(request.key or b"\0", request.range_end, request.start_revision, request.prev_kv)
+        call = self._store.call(watch, partial(self._on_answer, watch_id))
+        self._watchers[watch_id], self._is_busy = Watcher(call, request), True
 
     def _cancel(self, watch_id: int) -> None:
         watcher = self._watchers.pop(watch_id, None)
@@ -150,6 +169,7 @@ class WatchStream:
             if events:
                 self._send(answer, {"watch_id": watch_id, "events": events})
         elif not isinstance(result, Failure):
+            self._watchers[watch_id] = self._watchers[watch_id]._replace(is_created=True)
             self._finish_request(answer, {"watch_id": watch_id, "created": True})
         elif result.error is Error.TOO_MANY_REQUESTS:  # this comes only in place of the first answer
             del self._watchers[watch_id]
@@ -158,8 +178,10 @@ class WatchStream:
             del self._watchers[watch_id]
             self._send(answer, {"watch_id": watch_id, "canceled": True, "compact_revision": result.compacted})
         else:
-            # A store that has paused for too long counts as leaderless.
-            self._fail(OF_STORE[Error.NO_QUORUM if result.error is Error.TIMEOUT else result.error])
+            watcher = self._watchers[watch_id]
+            if watcher.is_created or not self._repeat(result, lambda: self._begin(watch_id, watcher.request)):
+                # A store that has paused for too long counts as leaderless.
+                self._fail(OF_STORE[Error.NO_QUORUM if result.error is Error.TIMEOUT else result.error])
 
     def _notify(self) -> None:
         while True:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
@@ -10,6 +11,7 @@ from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, Answers, bytes_in, keys_in
 from aisexec.services.data.kv.calls import Call, Calls
 from aisexec.services.data.kv.replica import Outcome
+from aisexec.services.data.kv.store import Store
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
@@ -123,9 +125,9 @@ class Clients:
             self.watches.add(caller, watch, outcome.events, self._header.revision)
 
     def on_paused(self) -> None:
-        """End the watches unless the store resumes soon, so that their clients do not trust a stale cache."""
+        """Bound the pause of the watches. While this node has quorum, another one would serve no sooner."""
         if self._pause is None:
-            self._pause = self._context.call_later(kv.CALL_TIMEOUT, lambda: self.end_watches(Error.TIMEOUT))
+            self._pause = self._context.call_later(kv.WATCH_TIMEOUT, lambda: self.end_watches(Error.TIMEOUT))
 
     def on_serving(self, position: int, *, is_replaced: bool) -> None:
         """Continue in a new ring, in which everything applied so far is committed with `position`."""
@@ -136,9 +138,21 @@ class Clients:
             self._uncommitted.clear()
             self._uncommitted_bytes = self._uncommitted_keys = 0
             self.calls.on_store_replaced()
-            self.end_watches(Error.NO_QUORUM)
         self._uncommitted = deque(one._replace(position=position) for one in self._uncommitted)
         self.calls.send_again()
+
+    def catch_up(self, store: Store, position: int, term: int) -> None:
+        """Queue the events that the watches lack of a store that has replaced this node's."""
+        if not self.watches:
+            return
+        header, history = self._header._replace(term=term), store.history
+        if store.cluster != header.cluster or not history.compacted - 1 <= header.revision <= store.revision:
+            self.end_watches(Error.NO_QUORUM)
+            return
+        missed = reversed(list(history.newest_since(header.revision + 1)))
+        for revision, events in groupby(missed, lambda event: event.entry.mod_revision):
+            outcome = Outcome(kv.Done(), list(events))
+            self.hold(Uncommitted(position, header._replace(revision=revision), outcome, None, 0))
 
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""

@@ -318,6 +318,9 @@ class KeyValue(KeyValueSocket):
         self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
         self.replica.timers.restart(self.replica.store.leases)
         self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
+        if is_replaced:
+            term = self._durable.view_number.ring_seq
+            self._clients.catch_up(self.replica.store, self._durable.position, term)
         self._durable.progress()
         self.on_committed()
 

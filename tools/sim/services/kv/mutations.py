@@ -85,6 +85,11 @@ def _watch_gap() -> Patches:
     return [(Watches, "publish", skip)]
 
 
+@MUTATIONS.add("kv-watch-impatient", "the shortest pause ends the watches", "store watches")
+def _watch_impatient() -> Patches:
+    return [(Clients, "on_paused", lambda self: self.end_watches(kv.Error.TIMEOUT))]
+
+
 @MUTATIONS.add("kv-calls-not-resent", "a call that a ring change voids is never answered", "store answers")
 def _calls_not_resent() -> Patches:
     def nothing(*_: Any) -> None:
