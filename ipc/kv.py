@@ -12,8 +12,10 @@ from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "kv"
 
-REQUEST_BYTES_MAX: Final = 1_000_000
-"""The size of one encoded request, which has to fit into one message of the ring."""
+REQUEST_BYTES_MAX: Final = 1536 * 1024
+"""The keys and values in one request. etcd has the same limit, but also counts its encoding."""
+MESSAGE_BYTES_MAX: Final = 1_000_000
+"""The bytes of an encoded request in one message between nodes. Release 1.4.0 takes no longer write."""
 KEY_BYTES_MAX: Final = 32 * 1024
 OPERATIONS_MAX: Final = 128
 """The comparisons, or the operations of one branch, in a transaction. Nested ones share what is left."""
@@ -71,6 +73,8 @@ class Error(IntEnum):
     TIMEOUT = 16
     UNSUPPORTED = 17
     """The cluster has no quorum provider, or a node runs an older release."""
+    TOO_LARGE_FOR_MEMBER = 18
+    """A write exceeds MESSAGE_BYTES_MAX while a member runs release 1.4.0."""
 
 
 class RefusedError(Exception):

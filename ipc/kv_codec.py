@@ -1,7 +1,8 @@
 """Encodes the requests and answers of the key-value store.
 
 A client sends each request with `Connection.send`, under a call number of its choice, and may have many under
-way. The answers come as events. A long answer is cut into parts, which no other answer comes between.
+way. A request that exceeds the connection's ring is cut into parts, and counts as sent with the last one.
+The answers come as events. A long answer is cut into parts, which no other answer comes between.
 """
 
 from __future__ import annotations
@@ -14,9 +15,17 @@ from aisexec_ipc import kv
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.kv import Answer, Entry, Error, Event, Header, RefusedError, Request, Result
 from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.limits import MESSAGE_SIZE
 
 CALL: Final = struct.Struct("<i4xi4xQ")
 """libqb's request header, and the call number."""
+CALL_PART: Final = struct.Struct("<i4xi4xQII")
+"""The same for a part of a request, followed by the size of the whole and the offset of the part."""
+CALL_ID, CALL_PART_ID = range(2)
+PARTS_PER_RING: Final = 4
+"""A part fills only this share of a ring, so that one side can write while the other reads."""
+ENCODED_BYTES_MAX: Final = kv.REQUEST_BYTES_MAX + 32 * kv.ITEMS_MAX
+"""No item of a request has more than 32 bytes beside its keys and values."""
 PART: Final = struct.Struct("<i4xi4xi4x")
 """libqb's event header. Its id is 1 if more parts follow."""
 
@@ -73,9 +82,35 @@ def pack_request(request: Request) -> bytes:
 def pack_call(call: int, request: Request) -> bytes:
     """Return the IPC message for a request. Raises RefusedError if it is too large."""
     body = pack_request(request)
-    if len(body) > kv.REQUEST_BYTES_MAX:
+    check_size(request, len(body))
+    return CALL.pack(CALL_ID, CALL.size + len(body), call) + body
+
+
+def check_size(request: Request, encoded: int) -> None:
+    """Raise RefusedError if a request, whose encoding has this many bytes, is too large."""
+    if encoded > kv.REQUEST_BYTES_MAX and (
+        encoded > ENCODED_BYTES_MAX or _data_bytes(request) > kv.REQUEST_BYTES_MAX
+    ):
         raise RefusedError(Error.TOO_LARGE)
-    return CALL.pack(0, CALL.size + len(body), call) + body
+
+
+def _data_bytes(item: object) -> int:
+    if isinstance(item, tuple | list):
+        return sum(map(_data_bytes, item))
+    return len(item) if isinstance(item, bytes | bytearray | memoryview) else 0
+
+
+def split_call(message: bytes, message_size: int) -> list[bytes]:
+    """Return the IPC messages that carry the result of `pack_call` over a connection with this size limit."""
+    limit = min(message_size, MESSAGE_SIZE)
+    if len(message) <= limit:
+        return [message]
+    call, body, step = CALL.unpack_from(message)[2], memoryview(message)[CALL.size :], limit // PARTS_PER_RING
+    parts = ((offset, body[offset : offset + step]) for offset in range(0, len(body), step))
+    return [
+        CALL_PART.pack(CALL_PART_ID, CALL_PART.size + len(part), call, len(body), offset) + part
+        for offset, part in parts
+    ]
 
 
 class Reader:
@@ -98,6 +133,10 @@ class Reader:
         if self.at > len(self._data):
             raise BadMessageError(f"{length} bytes announced, {len(self._data) - begin} present")
         return self._data[begin : self.at]
+
+    def rest(self) -> bytes:
+        """Read all that is left."""
+        return self.take(len(self._data) - self.at)
 
     def _tag(self) -> int:
         if self.at >= len(self._data):

@@ -206,7 +206,7 @@ async def _call_once(dispatcher: Dispatcher, request: Request, end: float) -> An
         answers.append(answer)
         signal.notify()
 
-    dispatcher.submit(request, receive)
+    await dispatcher.asubmit(request, receive, end)
     try:
         await signal.await_(lambda: bool(answers), end)
     except deadline.Expired:

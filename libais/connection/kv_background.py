@@ -51,6 +51,17 @@ class Dispatcher:
             raise
         return number
 
+    async def asubmit(self, request: Request, receiver: Receiver, end: float) -> None:
+        """Send a request that has one answer, and wait for room in the ring until `end`."""
+        number = next(self._pipeline._numbers)
+        self._receivers[number] = receiver, False
+        try:
+            for pause in self._pipeline._sending(number, request, end):
+                await asyncio.sleep(pause)
+        except BaseException:
+            self._receivers.pop(number, None)
+            raise
+
     def cancel(self, number: int) -> None:
         """End a watch.  If the daemon cannot be told now, that is repeated with the watch's next answer."""
         self._receivers.pop(number, None)

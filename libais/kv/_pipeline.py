@@ -6,12 +6,12 @@ import errno
 import itertools
 import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Failure, Request
-from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ServiceHandle
 from libais.errors import (
@@ -27,6 +27,8 @@ from libais.limits import EVENTS_PER_TURN, RETRY_PAUSE_MAX
 
 CONNECTION_LOST: Final = "the connection to the daemon has ended"
 NO_ANSWER: Final = "no answer within the timeout"
+RING_FULL_PAUSE: Final = 0.0005
+"""The first pause while the request ring is full.  The daemon usually empties it in that time."""
 
 
 class Pipeline(ServiceHandle[Answer]):
@@ -53,14 +55,35 @@ class Pipeline(ServiceHandle[Answer]):
     def send(self, request: Request) -> int:
         """Send a request, and return the number that its answers have as `call`.
 
-        Raises TryAgainError if the daemon does not keep up; nothing was sent then.
+        Raises TryAgainError if the daemon does not keep up; the request has no effect and no answer then.
+        A request that exceeds the connection's ring waits until the daemon has read all but its end.
         """
         self._send(number := next(self._numbers), request)
         return number
 
-    def _send(self, number: int, request: Request) -> None:
+    def _send(self, number: int, request: Request, end: float | None = None) -> None:
+        for pause in self._sending(number, request, end):
+            self._waiter.sleep(pause)
+
+    def _sending(self, number: int, request: Request, end: float | None) -> Iterator[float]:
+        """Send a request, and yield a pause whenever the ring is full, until the monotonic time `end`.
+
+        Without an `end`, only the later parts of a long request wait.  The daemon drops an incomplete one.
+        """
         try:
-            self._connection.send(pack_call(number, request), wait=False)
+            for part in split_call(pack_call(number, request), self._connection.max_msg_size):
+                pause = RING_FULL_PAUSE
+                while True:
+                    try:
+                        self._connection.send(part, wait=False)
+                        break
+                    except OSError as error:
+                        if error.errno != errno.EAGAIN or end is None or time.monotonic() >= end:
+                            raise
+                    deadline.check()
+                    yield pause
+                    pause = min(2 * pause, RETRY_PAUSE_MAX)
+                end = time.monotonic() + kv.CALL_TIMEOUT if end is None else end
         except kv.RefusedError as refusal:
             raise error_of(request, Failure(refusal.error)) from None
         except struct.error as error:
@@ -119,7 +142,7 @@ class Calls:
         number, call = next(self.pipeline._numbers), _Call(self._waiter.lock())
         self._unanswered[number] = call
         try:
-            self._send(number, request, end)
+            self.pipeline._send(number, request, end)
             answer = self._wait(call, request, end)
         finally:
             self._unanswered.pop(number, None)
@@ -129,16 +152,6 @@ class Calls:
         if isinstance(answer.result, Failure):
             raise error_of(request, answer.result)
         return answer
-
-    def _send(self, number: int, request: Request, end: float) -> None:
-        while True:
-            try:
-                return self.pipeline._send(number, request)
-            except TryAgainError:
-                if time.monotonic() >= end:
-                    raise
-            deadline.check()
-            self._waiter.sleep(RETRY_PAUSE_MAX)
 
     def _wait(self, call: _Call, request: Request, end: float) -> Answer:
         try:

@@ -99,7 +99,7 @@ def test_watch_and_leases(run):
     ("words", "status", "text"),
     [
         (("put", "", "x"), output.FAILED, b"must not be empty"),
-        (("put", "k"), output.FAILED, b"1000000 bytes"),
+        (("put", "k"), output.FAILED, b"1572864 bytes"),
         (("put", "k", "x", "--lease", "xyz"), output.USAGE, b"hexadecimal"),
         (("lease", "renew", "f" * 17), output.USAGE, b"hexadecimal"),
         (("get", "k", "--revision", "99999999"), output.FAILED, b"has not reached"),

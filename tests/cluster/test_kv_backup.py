@@ -36,7 +36,7 @@ def check_restores(nodes, tmp_path, monkeypatch):
     with nodes[0].selected(), libais.connect(timeout=TIMEOUT) as cluster:
         store = cluster.kv
         lease = store.lease(10 * TIMEOUT)
-        store.put("kept", "1", lease=lease)
+        store.put("kept", "1" * (wire.REQUEST_BYTES_MAX - len("kept")), lease=lease)
         kept = store.get("kept")
         run(nodes[0], "backup")
         for _ in range(2):  # the second restore must not repeat the revisions of the first

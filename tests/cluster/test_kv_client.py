@@ -102,7 +102,7 @@ def test_compare_and_swap_and_transactions(store):
     [
         (lambda store: store.put("", "x"), ValueError, "must not be empty"),
         (lambda store: store.put("k", 1), TypeError, "bytes or str, not int"),
-        (lambda store: store.put("k", bytes(wire.REQUEST_BYTES_MAX)), ValueError, "1000000 bytes"),
+        (lambda store: store.put("k", bytes(wire.REQUEST_BYTES_MAX)), ValueError, "1572864 bytes"),
         (lambda store: store.put("k\n", "x", lease=7), kv.LeaseLostError, r"^kv put 'k\\n': the lease"),
         (lambda store: store.get("k", revision=2**62), ValueError, "has not reached"),
         (lambda store: store.get("k", revision=2**64), ValueError, "64 bits"),

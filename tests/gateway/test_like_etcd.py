@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from aisexec_ipc.kv import REQUEST_BYTES_MAX
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.random_calls import KEYS, RandomCalls, b64
 from tests.gateway.servers import etcd
@@ -168,3 +169,18 @@ def test_watch_ids_cancellation_and_progress_are_as_in_etcd(url, etcd_url):
         with closing(GrpcClient(one)) as client, closing(client.watch(*requests)) as answers:
             seen.append([comparable("watch", next(answers)) for _ in range(6)])
     assert seen[1] == seen[0]
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("kind", [JsonClient, GrpcClient])
+@pytest.mark.parametrize(("short_by", "error"), [(64, None), (0, "etcdserver: request is too large")])
+def test_requests_have_the_size_limit_of_etcd(url, etcd_url, kind, short_by, error):
+    key = {"key": b64(b"a")}
+    put = {**key, "value": b64(bytes(REQUEST_BYTES_MAX - short_by))}
+    txn = {"compare": [key], "success": [{"request_put": put}], "failure": [{"request_range": key}]}
+    with ExitStack() as cleanup:
+        pair = Pair([cleanup.enter_context(closing(kind(one))) for one in (etcd_url, url)], RandomCalls(0))
+        pair.touch_all_keys()
+        assert pair.call("kv/txn", txn).get("message") == error
+        assert pair.call("kv/put", put).get("message") == error
+        pair.call("kv/deleterange", {**key, "prev_kv": True})

@@ -100,11 +100,11 @@ def test_bad_grpc_message_fails_only_its_call(url, case):
 
 @BOTH
 def test_large_values_pass_up_to_the_limit(url, kind):
-    large = {"key": b64(b"large"), "value": b64(bytes(900_000))}
+    large = {"key": b64(b"large"), "value": b64(bytes(1536 * 1024 - len(b"large")))}
     with closing(kind(url)) as client:
         client.call("kv/put", large)
         assert client.call("kv/range", {"key": large["key"]})["kvs"][0]["value"] == large["value"]
-        for size in (1_100_000, 3_000_000):
+        for size in (1536 * 1024, 4_000_000):
             answer = client.call("kv/put", {**large, "value": b64(bytes(size))})
             assert answer["message"] == "etcdserver: request is too large"
 

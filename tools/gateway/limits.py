@@ -14,7 +14,7 @@ IDLE_TIMEOUT: Final = 600.0
 SEND_TIMEOUT: Final = 30.0
 """The seconds for which a client may leave its socket or the window of a gRPC call full."""
 HEADER_BYTES_MAX: Final = 16 * 1024
-BODY_BYTES_MAX: Final = 2 * 1024 * 1024
+BODY_BYTES_MAX: Final = 3 * 1024 * 1024
 """A JSON body or a gRPC message. The store's own limit is lower, but base64 needs the room."""
 JSON_REQUESTS_MAX: Final = 2000
 """The requests in one JSON body. They are decoded at once, while other clients wait."""

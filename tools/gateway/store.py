@@ -15,7 +15,7 @@ from gevent.event import Event
 from aisexec_ipc import kv
 from aisexec_ipc.client import Connection, IpcError, connect
 from aisexec_ipc.kv import Answer, Error, Failure, Header
-from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
 from aisexec_ipc.waiting import GeventWaiter
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
 from aisexec_tools.gateway.log import log
@@ -151,13 +151,8 @@ class Store:
             self._has_unsent.wait()
             self._has_unsent.clear()
             while unsent:
-                try:
-                    connection.send(unsent[0])
-                    unsent.popleft()
-                except IpcError as error:
-                    if error.errno != errno.EAGAIN:
-                        raise
-                    gevent.sleep(RING_FULL_PAUSE)
+                for part in split_call(unsent.popleft(), connection.max_msg_size):
+                    _send_when_there_is_room(connection, part)
 
     def _read(self, connection: Connection) -> None:
         assembler, hub = Assembler(), gevent.get_hub()
@@ -203,6 +198,16 @@ class Store:
                 raise IpcError(errno.ETIME, f"it has not answered for {SILENCE_MAX:g} s")
             # Look twice: if this process was paused itself, the answer is already waiting.
             suspect = oldest if is_overdue else None
+
+
+def _send_when_there_is_room(connection: Connection, message: bytes) -> None:
+    while True:
+        try:
+            return connection.send(message)
+        except IpcError as error:
+            if error.errno != errno.EAGAIN:
+                raise
+        gevent.sleep(RING_FULL_PAUSE)
 
 
 def _until_lost(job: Callable[[Connection], None], connection: Connection) -> str | None:

@@ -5,7 +5,7 @@ committed. A read is delivered safe, so all members were still in the ring after
 store serves only while durable state may change, and has no rule of its own for partitions.
 
     store, history, transactions    the data, and the operations on it
-    validation                      what a request may be
+    long_requests, validation       joins the parts of a request, and checks it
     replica, lease_timers           applies calls in order
     sender, work                    multicasts calls, within a budget
     persistence, records            the journal
@@ -27,6 +27,7 @@ from aisexec.services.base.service import AnomalyError, Client, Context, Message
 from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.clients import Clients, Uncommitted
+from aisexec.services.data.kv.long_requests import LongRequests
 from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Function
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
@@ -39,7 +40,7 @@ from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import Configuration
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Header, RefusedError
-from aisexec_ipc.kv_codec import CALL, Reader
+from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, Reader, check_size
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
 
@@ -67,6 +68,7 @@ class KeyValueSocket(Service):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._clients = Clients(context)
+        self._long_requests = LongRequests(context)
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
@@ -77,7 +79,10 @@ class KeyValueSocket(Service):
         return service
 
     def requests(self) -> Mapping[int, Request]:
-        return {0: Request(self._on_request, CALL.size + 1, flow_control=False, answered=False)}
+        return {
+            number: Request(self._on_request, head.size + 1, flow_control=False, answered=False)
+            for number, head in ((CALL_ID, CALL), (CALL_PART_ID, CALL_PART))
+        }
 
     def messages(self) -> Mapping[int, Message]:
         return dict.fromkeys(Function, Message(lambda sender, data: None, 0))
@@ -90,14 +95,17 @@ class KeyValueSocket(Service):
 
     def on_disconnected(self, client: Client) -> None:
         self._clients.forget(client.id)
+        self._long_requests.forget(client.id)
 
     def _on_request(self, client: Client, message: bytes) -> None:
-        _, size, number = CALL.unpack_from(message)
-        caller, body = Caller(client.id, number), bytes(message[CALL.size : size])
+        kind, size, number = CALL.unpack_from(message)
+        caller = Caller(client.id, number)
         try:
-            if len(body) > kv.REQUEST_BYTES_MAX:
-                raise RefusedError(Error.TOO_LARGE)
+            body = bytes(message[CALL.size : size]) if kind == CALL_ID else self._join(caller, message)
+            if body is None:
+                return
             request = Reader(body).request()
+            check_size(request, len(body))
             validate(request)
             if isinstance(request, kv.Cancel):
                 self._clients.cancel(caller, request.call)
@@ -107,6 +115,10 @@ class KeyValueSocket(Service):
             self._clients.fail(caller, refusal.error)
         except (BadMessageError, struct.error) as error:
             self.context.close(client.id, f"bad request: {error}")
+
+    def _join(self, caller: Caller, message: bytes) -> bytes | None:
+        _, size, _, total, offset = CALL_PART.unpack_from(message)
+        return self._long_requests.take(caller, total, offset, message[CALL_PART.size : size])
 
     def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
         raise RefusedError(Error.UNSUPPORTED)
@@ -126,6 +138,8 @@ class KeyValue(KeyValueSocket):
         self._outbox = self._new_outbox()
         self._sender = Sender(context, self._clients, self._ring_seq)
         self._parts = PartSender(context)
+        self._beginnings: dict[int, tuple[int, bytes]] = {}
+        """The serial number and the bytes of each member's BEGINNING, until its next call or ring."""
         self._sources = frozenset[int]()
         self._haves: dict[int, Have] = {}
         self._source = 0
@@ -213,6 +227,8 @@ class KeyValue(KeyValueSocket):
                 self._on_have(sender, Have(Stamp(*stamp), compacted))
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
+            elif function is Function.BEGINNING:
+                self._beginnings[sender] = reader.fields(SERIAL)[0], reader.take(kv.MESSAGE_BYTES_MAX)
             else:
                 self._on_work(function, sender, reader)
         except (RefusedError, ValueError, struct.error) as error:
@@ -231,6 +247,9 @@ class KeyValue(KeyValueSocket):
     def _on_call(self, function: Function, sender: int, reader: Reader) -> None:
         (serial,) = reader.fields(SERIAL)
         call = self._clients.calls.get(serial) if sender == self.context.nodeid else None
+        begun = self._beginnings.pop(sender, None)  # it may be that of a call that has ended halfway
+        if call is None and begun is not None and begun[0] == serial:
+            reader = Reader(begun[1] + reader.rest())
         if not self._is_serving:  # no member applies it
             if call is not None:
                 self._clients.calls.give_up(call)  # sent again, it would fall behind later calls
@@ -271,6 +290,7 @@ class KeyValue(KeyValueSocket):
         self._phase, self._ring_seq = Phase.WAITING, change.ring_id.seq
         self._outbox, self._haves, self._receiver = self._new_outbox(), {}, None
         self._sender = Sender(self.context, self._clients, self._ring_seq)
+        self._beginnings.clear()
         self._parts.stop()
         self.replica.timers.stop()
         self._clients.on_paused()

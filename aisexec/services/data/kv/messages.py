@@ -27,6 +27,8 @@ class Function(IntEnum):
     HAVE = 4
     PART = 5
     """One byte that is 1 in the last part, and the next bytes of a state transfer."""
+    BEGINNING = 6
+    """SERIAL and the first MESSAGE_BYTES_MAX of a longer request. The sender's next WRITE has the rest."""
 
 
 SERIAL: Final = struct.Struct("<Q")

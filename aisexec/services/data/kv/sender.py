@@ -7,6 +7,7 @@ from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.data.kv import messages
+from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.messages import EXPIRE, SERIAL, Function
 from aisexec.services.data.kv.store import Store
@@ -25,6 +26,8 @@ class Sender:
         self._calls, self._expiries = InFlight(), InFlight()
         self._due: OrderedDict[int, int] = OrderedDict()
         """The leases that have run out, each with the number of its last renewal."""
+        self._begun = 0
+        """The serial number of the last call whose BEGINNING was sent."""
 
     def add_expiry(self, lease: int, renewal: int) -> None:
         """Queue the end of a lease."""
@@ -49,12 +52,26 @@ class Sender:
             if work > LONG_CALL and not call.is_sent and self._clients.holds_too_many_keys:
                 calls.end(call, kv.Error.TOO_MANY_REQUESTS)
                 continue
-            body = SERIAL.pack(call.serial) + (b"" if call.function is Function.READ else call.body)
-            if not self._multicast(call.function, body, safe=call.function is not Function.WRITE):
+            body = b"" if call.function is Function.READ else call.body
+            if len(body) > kv.MESSAGE_BYTES_MAX and self._context.previous_release:
+                calls.refuse(call, kv.Error.TOO_LARGE_FOR_MEMBER)
+                continue
+            if not self._send_call(call, body):
                 return
             self._calls.on_sent(work)
             call.is_sent = True
             del calls.unsent[call.serial]
+
+    def _send_call(self, call: Call, body: bytes) -> bool:
+        """Return False if the send queue is full. The next attempt continues behind what was sent."""
+        serial = SERIAL.pack(call.serial)
+        if len(body) > kv.MESSAGE_BYTES_MAX:
+            if self._begun != call.serial:
+                if not self._multicast(Function.BEGINNING, serial + body[: kv.MESSAGE_BYTES_MAX], safe=False):
+                    return False
+                self._begun = call.serial
+            body = body[kv.MESSAGE_BYTES_MAX :]
+        return self._multicast(call.function, serial + body, safe=call.function is not Function.WRITE)
 
     def send_expiries(self, store: Store) -> None:
         """Send the ends of leases, in the same way."""

@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from typing import ClassVar, Final
 
 from aisexec_ipc import kv
-from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
+from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_tools.sim.cluster.history import Incarnation
 from aisexec_tools.sim.programs.caller import Caller
-from aisexec_tools.sim.programs.program import Recorder
+from aisexec_tools.sim.programs.program import Pending, Recorder
 from aisexec_tools.sim.services.kv.workload import EVERYTHING, Workload
 
 UNDER_WAY_MAX: Final = 4
@@ -44,8 +45,15 @@ class KvProgram(Caller):
         number = len(self._requests)
         if not self._has_ended:
             self._under_way.add(number)
-            self.call("call", pack_call(number, request), request, answered=False)
+            *parts, last = split_call(pack_call(number, request), MESSAGE_SIZE)
+            for part in parts:
+                self.want(Pending("part", part, answered=False))
+            self.call("call", last, request, answered=False)
         return number
+
+    def on_request_read(self, pending: Pending) -> None:
+        if pending.what != "part":
+            super().on_request_read(pending)
 
     def want_work(self, count: str, delay: str) -> None:
         if int(count) > 0 and not self._has_ended:

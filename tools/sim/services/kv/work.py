@@ -12,6 +12,9 @@ def draw_work(worker: Worker) -> list[Step]:
     steps = [worker.step("kv.work", count, delay, at=at)]
     if draw.random() < 0.3:
         steps.append(worker.step("kv.lease", draw.choice("abc"), 2, draw.randrange(3), at=at))
-    if draw.random() < 0.05:  # a transfer then has several parts
+    chance = draw.random()
+    if chance < 0.05:  # a transfer then has several parts
         steps.append(worker.step("kv.put", "large", 50_000, at=at))
+    if chance < 0.004:  # so has this request; its key is soon overwritten, which keeps the reads short
+        steps.append(worker.step("kv.put", "c", 1_100_000, at=at))
     return steps
