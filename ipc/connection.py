@@ -232,17 +232,18 @@ class Connection:
         with _Use(self), self._event_lock:
             return self._read_event()
 
-    def acknowledge(self) -> None:
+    def acknowledge(self, leave: int = 0) -> None:
         """Read the notification bytes of handled events, so that only new events make the socket readable.
 
         This waits for no lock, because the garbage collector may call it while this thread holds one.  The
         next wait for an event reads what is left.
+        leave: the number of these bytes that stay on the socket.
         """
         self.check_usable()
         if self._event_lock.acquire(blocking=False):
             try:
                 with _Use(self):
-                    self._receive_bytes()
+                    self._receive_bytes(leave)
             finally:
                 self._event_lock.release()
 
@@ -285,10 +286,10 @@ class Connection:
             self._unreceived += 1
         return event
 
-    def _receive_bytes(self) -> None:
-        if self._unreceived:
+    def _receive_bytes(self, leave: int = 0) -> None:
+        if self._unreceived > leave:
             with contextlib.suppress(OSError):
-                self._unreceived -= len(self._sock.recv(self._unreceived))
+                self._unreceived -= len(self._sock.recv(self._unreceived - leave))
 
     def _skip_stray_byte(self) -> None:
         """Drop a notification byte that has no event, which would otherwise cause a busy loop."""

@@ -303,7 +303,7 @@ class ServiceHandle(Generic[E]):
             with self._watch_events() as descriptor:
                 loop.add_reader(descriptor, _set_ready, ready)
                 try:
-                    await _until_ready(ready, timeout)
+                    await until_ready(ready, timeout)
                 finally:
                     loop.remove_reader(descriptor)
         except TimeoutError:
@@ -431,7 +431,7 @@ class ContextHandle(ServiceHandle[E]):
         self.context = context
 
 
-async def _until_ready(ready: asyncio.Future[None], timeout: float | None) -> None:
+async def until_ready(ready: asyncio.Future[None], timeout: float | None) -> None:
     """Wait for a future.  Raises TimeoutError, or `Expired` if a deadline passes first."""
     import asyncio
 

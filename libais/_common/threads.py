@@ -16,6 +16,7 @@ from aisexec_ipc.deadline import Deadline
 from libais.errors import CsException
 
 if TYPE_CHECKING:
+    import asyncio
     from concurrent.futures import Future
 
 
@@ -51,11 +52,12 @@ def in_thread(call: Callable[[], T]) -> Future[T]:
 
 async def finished(call: Future[T]) -> T:
     """Wait for a call and return its result.  Cancelling the waiting task does not cancel the call."""
-    await _done(call)
+    await wake_when_done(call)
     return call.result()
 
 
-async def _done(call: Future[T]) -> None:
+def wake_when_done(call: Future[T]) -> asyncio.Future[None]:
+    """Return a future of the running loop that is done when `call` is.  It has no effect on `call`."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -70,7 +72,7 @@ async def _done(call: Future[T]) -> None:
             loop.call_soon_threadsafe(set_done)
 
     call.add_done_callback(wake)
-    await over
+    return over
 
 
 async def cancellable(call: Callable[[], T], undo: Callable[[T], object] | None = None) -> T:
@@ -93,11 +95,11 @@ async def cancellable(call: Callable[[], T], undo: Callable[[T], object] | None 
 
     future = in_thread(functools.partial(contextvars.copy_context().run, run))
     try:
-        await _done(future)
+        await wake_when_done(future)
     except asyncio.CancelledError:
         deadline.cancel()
         # The task's next call must not overtake this one, which may yet take a message or a lock.
-        await _done(in_thread(clean_up))
+        await wake_when_done(in_thread(clean_up))
         raise
     return future.result()
 

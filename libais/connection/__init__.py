@@ -23,8 +23,8 @@ from libais import clm, lck, quorum
 from libais._common.closing import Closing
 from libais._common.sa_types import Name
 from libais._common.threads import cancellable
-from libais.connection.base import Opening
-from libais.connection.locks import Leadership, Lock, LockLostError
+from libais.connection.base import Acquiring, Opening
+from libais.connection.locks import Leadership, Lock, LockLostError, await_lock
 from libais.connection.queues import Job, Queue, QueueOptions
 from libais.connection.session import Link, Loss, Session, log
 from libais.connection.settings import Settings
@@ -161,7 +161,7 @@ class Connection(Closing):
 
     def _lead(self, name: str, value: Name, timeout: float | None, owner: int) -> Leadership:
         def acquire(handle: lck.Handle, left: float | None) -> lck.Leadership:
-            return handle._lead(name, value, left, owner, next(handle._numbers))
+            return handle._lead(name, value, left, owner)
 
         lock = self._session.locks.wait(f"leader {name!r}", acquire, timeout, needs_quorum=True)
         return Leadership(self._session, lock)
@@ -226,11 +226,24 @@ class AsyncConnection(Closing):
 
     def lock(self, name: str, timeout: float | None = None, *, shared: bool = False) -> Opening[Lock]:
         """See `Connection.lock`.  A cancelled task does not acquire the lock."""
-        return Opening(functools.partial(self.blocking._lock, name, timeout, shared, self.blocking._owner()))
+        session, owner = self.blocking._session, self.blocking._owner()
+
+        async def acquire(handle: lck.Handle, left: float | None) -> Lock:
+            mode = lck.Mode.SHARED if shared else lck.Mode.EXCLUSIVE
+            return Lock(session, await handle._alock(lck.Lock, name, mode, left, owner))
+
+        try_once = functools.partial(self.blocking._lock, name, 0, shared, owner)
+        return Acquiring(lambda: await_lock(session, f"lock {name!r}", acquire, try_once, timeout))
 
     def leader(self, name: str, value: Name = b"", timeout: float | None = None) -> Opening[Leadership]:
         """See `Connection.leader`."""
-        return Opening(functools.partial(self.blocking._lead, name, value, timeout, self.blocking._owner()))
+        session, owner = self.blocking._session, self.blocking._owner()
+
+        async def acquire(handle: lck.Handle, left: float | None) -> Leadership:
+            return Leadership(session, await handle._alead(name, value, left, owner))
+
+        try_once = functools.partial(self.blocking._lead, name, value, 0, owner)
+        return Acquiring(lambda: await_lock(session, f"leader {name!r}", acquire, try_once, timeout))
 
     async def who_leads(self, name: str, timeout: float | None = None) -> Leader | None:
         """See `Connection.who_leads`."""

@@ -57,3 +57,13 @@ class Opening(Awaitable[C], Generic[C]):
         self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self._opened.aclose()
+
+
+class Acquiring(Opening[C]):
+    """An `Opening` that waits in the event loop, and so needs no thread."""
+
+    def __init__(self, acquire: Callable[[], Awaitable[C]]) -> None:
+        self._acquire = acquire
+
+    def __await__(self) -> Generator[Any, Any, C]:
+        return self._acquire().__await__()

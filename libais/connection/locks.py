@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import select
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc.addresses import using_directory
 from libais import lck
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, decode
-from libais._common.threads import threaded
-from libais._common.timeouts import Countdown
-from libais.connection.session import Session
-from libais.errors import CsException, NotExistError, with_builtin
+from libais._common.threads import cancellable, threaded
+from libais._common.timeouts import Countdown, timeout_error
+from libais.connection.session import RETRY_PAUSE, Session
+from libais.errors import (
+    CsException,
+    NoQuorumError,
+    NotExistError,
+    TimedOutError,
+    TryAgainError,
+    with_builtin,
+)
+from libais.lck._waiters import result_of
 from libais.limits import ANSWER_MARGIN
 
 
@@ -86,3 +98,42 @@ class Leadership(Lock):
         self._session.locks.call(f"leader {self.name!r}", publish, timeout)
 
     asay = threaded(say)
+
+
+L = TypeVar("L", bound=Lock)
+
+
+async def await_lock(
+    session: Session,
+    what: str,
+    acquire: Callable[[lck.Handle, float | None], Awaitable[L]],
+    try_once: Callable[[], L],
+    timeout: float | None,
+) -> L:
+    """Wait for a lock in the event loop, with the errors of `Link.wait`.
+
+    try_once: the blocking call with a timeout of 0.
+    """
+
+    async def attempt(handle: lck.Handle, left: float | None) -> L | None:
+        try:
+            async with asyncio.timeout(None if left is None else left + ANSWER_MARGIN):
+                try:
+                    return await acquire(handle, left)
+                except TryAgainError:
+                    return None
+                except TimedOutError:
+                    if await result_of(handle._task_waiters().submit(session.lacks_quorum)):
+                        raise NoQuorumError(what) from None
+                    raise
+        except TimeoutError:  # the daemon hangs
+            with using_directory(session.directory):
+                error = await cancellable(lambda: timeout_error(f"{what}: timed out after {timeout:.3g} s"))
+            raise error from None
+
+    countdown = Countdown(timeout)
+    while (left := countdown.left) != 0:
+        if (lock := await session.locks.await_action(what, attempt, left)) is not None:
+            return lock
+        await asyncio.sleep(RETRY_PAUSE)
+    return await cancellable(try_once, Lock.close)

@@ -27,14 +27,16 @@ import sys
 import threading
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
+    LCK_GRANTED_NOTICE,
     LCK_LIST_REQUEST,
     LCK_LIST_RESPONSE,
     LCK_LISTED,
@@ -64,7 +66,7 @@ from aisexec_ipc.layouts.lck import (
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import GeventWaiter, Waiter
 from libais._common.sa_types import Name, decode, encode, packed_name, to_time
-from libais._common.threads import in_thread, threaded, threaded_list, to_completion
+from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
 from libais.errors import (
@@ -76,15 +78,18 @@ from libais.errors import (
     NoResourcesError,
     NotExistError,
     TimedOutError,
+    TryAgainError,
+    from_code,
     from_os_error,
 )
 from libais.lck._idle import IdleResources
 from libais.lck._watch import Watch
-from libais.limits import IDLE_LOCK_NAMES_MAX
+from libais.limits import IDLE_LOCK_NAMES_MAX, RETRY_PAUSE_MAX
 
 if TYPE_CHECKING:
     from libais.lck._leaders import Leader, LeaderValues
     from libais.lck._pending import PendingLock
+    from libais.lck._waiters import Waiters
 
 __all__ = [
     "DeadlockError",
@@ -99,6 +104,8 @@ __all__ = [
 ]
 
 Mode = LckMode
+
+_LOCK = "saLckResourceLock"
 
 
 _threads = itertools.count(1)
@@ -298,6 +305,9 @@ class Handle(WaitingHandle[Lost]):
         """Events that `Lock.lost` has read and that the program has not yet received."""
         self._watches: set[Watch] = set()
         """One for each thread or task that waits for an event."""
+        self._has_unread = False
+        """True while only the thread that reads for waiting tasks has seen a loss."""
+        self._waiters: Waiters | None = None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     # --- locks ---------------------------------------------------------------------------------
@@ -318,71 +328,94 @@ class Handle(WaitingHandle[Lost]):
 
     def aexclusive(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
         """Acquire an exclusive lock with `async with` or `await`.  Each task is a separate owner."""
-        return self._pending(
-            lambda owner, number: self._lock(Lock, name, Mode.EXCLUSIVE, timeout, owner, number)
-        )
+        return self._pending(lambda owner: self._alock(Lock, name, Mode.EXCLUSIVE, timeout, owner))
 
     def ashared(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
         """Acquire a shared lock with `async with` or `await`."""
-        return self._pending(
-            lambda owner, number: self._lock(Lock, name, Mode.SHARED, timeout, owner, number)
-        )
+        return self._pending(lambda owner: self._alock(Lock, name, Mode.SHARED, timeout, owner))
 
-    def _pending(self, lock: Callable[[int, int], L]) -> PendingLock[L]:
+    def _pending(self, lock: Callable[[int], Awaitable[L]]) -> PendingLock[L]:
         from libais.lck._pending import PendingLock
 
-        owner, number = _owner(self._waiter), next(self._numbers)
-        return PendingLock(lambda: lock(owner, number), lambda: self._unlock(number))
+        owner = _owner(self._waiter)
+        return PendingLock(lambda: lock(owner))
 
     def _lock(
-        self,
-        kind: type[L],
-        name: Name,
-        mode: Mode,
-        timeout: float | None,
-        owner: int | None = None,
-        number: int | None = None,
+        self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int | None = None
     ) -> L:
-        what = "saLckResourceLock"
         key = encode(name)
         resource = self._open(key)
-        number = next(self._numbers) if number is None else number
-        flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
-        request = LckLockRequest(
-            LckRequest.LOCK,
-            LCK_LOCK_REQUEST.size,
-            resource,
-            number,
-            _owner(self._waiter) if owner is None else owner,
-            0,
-            to_time(timeout),
-            mode,
-            flags,
-        )
+        lock = kind(self, next(self._numbers), resource, key, mode, 0)
+        owner = _owner(self._waiter) if owner is None else owner
+        request = _lock_request(LckRequest.LOCK, lock, owner, timeout)
         status = None
         # Another thread may read the notice of the loss before this one has read the grant.
-        lock = self._locks[number] = kind(self, number, resource, key, mode, 0)
+        self._locks[lock.id] = lock
         try:
-            outcome, _ = self._resolve(what, LCK_LOCK_REQUEST.pack(request), LCK_LOCK_RESPONSE, _wait_for)
+            outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, _wait_for)
             lock.number, status = outcome.number, outcome.status
         except TimedOutError:
-            advice = NoQuorumError.advice if self._lacks_quorum() else None
-            text = f"{what}: {key!r} did not become free within {timeout} s"
-            raise LockedError(text, advice=advice) from None
+            raise self._timed_out(key, timeout) from None
         except CsException:
             raise
         except BaseException:
-            self._unlock(number)  # the call was interrupted, but the lock may still be granted
+            self._unlock(lock.id)  # the call was interrupted, but the lock may still be granted
             raise
         finally:
             if status != LckStatus.GRANTED:
-                del self._locks[number]
-                self._idle.put(key, resource)
-        if status == LckStatus.GRANTED:
+                self._discard(lock)
+        if status != LckStatus.GRANTED:
+            raise _refusal(key, status)
+        return lock
+
+    async def _alock(self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int) -> L:
+        from libais.lck._waiters import result_of
+
+        if timeout is not None and timeout <= 0:  # it waits for no other program
+            return await cancellable(lambda: self._lock(kind, name, mode, timeout, owner), kind.release)
+        self._check_open(_LOCK)
+        lock, waiters = kind(self, next(self._numbers), 0, encode(name), mode, 0), self._task_waiters()
+
+        def request() -> None:
+            lock._resource = self._open(lock.name)
+            self._locks[lock.id] = lock
+            self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
+
+        notice = await waiters.acquire(lock.id, request, lambda: self._withdraw(lock), self._read_notices)
+        if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
+            lock.number = notice.number
             return lock
-        if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
-            raise DeadlockError(f"{what}: the holder of {key!r} waits for this thread")
-        raise LockedError(f"{what}: {key!r} is not free")
+        self._discard(lock)
+        if notice.error == CsError.TIMEOUT:
+            raise await result_of(waiters.submit(lambda: self._timed_out(lock.name, timeout)))
+        if notice.error != CsError.OK:
+            raise from_code(notice.error, _LOCK)
+        raise _refusal(lock.name, notice.status)
+
+    def _task_waiters(self) -> Waiters:
+        from libais.lck._waiters import Waiters  # imported late, because it loads asyncio
+
+        with self._dispatch_lock:
+            waiters = self._waiters = self._waiters or Waiters()
+        return waiters
+
+    def _withdraw(self, lock: Lock) -> None:
+        """Cancel a request or release its lock.  No program could repeat this, so it never gives up."""
+        while lock.id in self._locks:
+            try:
+                self._unlock(lock.id)
+                self._discard(lock)
+            except TryAgainError:
+                self._waiter.sleep(RETRY_PAUSE_MAX)
+
+    def _discard(self, lock: Lock) -> None:
+        """Forget a lock that the program has not got."""
+        del self._locks[lock.id]
+        self._idle.put(lock.name, lock._resource)
+
+    def _timed_out(self, name: bytes, timeout: float | None) -> LockedError:
+        advice = NoQuorumError.advice if self._lacks_quorum() else None
+        return LockedError(f"{_LOCK}: {name!r} did not become free within {timeout} s", advice=advice)
 
     def _open(self, name: bytes) -> int:
         """Return the number of an idle open resource for `name`, opening one if necessary."""
@@ -484,14 +517,21 @@ class Handle(WaitingHandle[Lost]):
         value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
         Raises the errors of `exclusive` and of checkpoints.
         """
-        return self._lead(name, value, timeout, _owner(self._waiter), next(self._numbers))
+        return self._lead(name, value, timeout, _owner(self._waiter))
 
     def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
         """Become the leader for `name` with `async with` or `await`.  See `leader`."""
-        return self._pending(lambda owner, number: self._lead(name, value, timeout, owner, number))
+        return self._pending(lambda owner: self._alead(name, value, timeout, owner))
 
-    def _lead(self, name: Name, value: Name, timeout: float | None, owner: int, number: int) -> Leadership:
-        lock = self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner, number)
+    def _lead(self, name: Name, value: Name, timeout: float | None, owner: int) -> Leadership:
+        return self._publish(self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner), value)
+
+    async def _alead(self, name: Name, value: Name, timeout: float | None, owner: int) -> Leadership:
+        lock = await self._alock(Leadership, name, Mode.EXCLUSIVE, timeout, owner)
+        return await cancellable(lambda: self._publish(lock, value), Leadership.release)
+
+    def _publish(self, lock: Leadership, value: Name) -> Leadership:
+        """Publish a new leader's value, or release its lock if that fails."""
         try:
             lock.say(value)
         except BaseException:
@@ -577,14 +617,31 @@ class Handle(WaitingHandle[Lost]):
 
     # --- events --------------------------------------------------------------------------------
 
+    def _collect(self) -> bool:
+        """Decode the notices that have arrived, and return True if one of them reports a loss."""
+        before = len(self._seen)
+        while (event := super()._take()) is not None:
+            self._seen.append(event)
+            for watch in self._watches:
+                watch.set()
+        return len(self._seen) > before
+
+    def _read_notices(self, timeout: float) -> None:
+        """Read for the waiting tasks, without hiding a loss from a program that polls `fileno`."""
+        if self._has_unread and not self._connection.is_broken:
+            self._waiter.sleep(RETRY_PAUSE_MAX)  # the socket stays readable for the program
+        elif not super()._wait(timeout):
+            return
+        with self._dispatch_lock, contextlib.suppress(OSError):
+            self._has_unread |= self._collect()
+            self._connection.acknowledge(leave=int(self._has_unread))
+
     def _poll_lost(self) -> None:
         """Update the locks' `lost` flags without blocking.  The events stay queued for the program."""
         try:
             with self._dispatch_lock:
-                while (event := super()._take()) is not None:
-                    self._seen.append(event)
-                    for watch in self._watches:
-                        watch.set()
+                self._collect()
+                self._has_unread = False
             super()._wait(0.0)
         except (LibraryError, BadHandleError):
             self._set_all_lost()
@@ -594,6 +651,8 @@ class Handle(WaitingHandle[Lost]):
             lock._set_lost()
 
     def _take(self) -> Lost | None:
+        if len(self._seen) == 1:
+            self._has_unread = False
         return self._seen.popleft() if self._seen else super()._take()
 
     def _wait(self, timeout: float | None) -> bool:
@@ -623,7 +682,10 @@ class Handle(WaitingHandle[Lost]):
                     self._watches.discard(watch)
 
     def _decode(self, message: bytes) -> Lost | None:
-        if RESPONSE_HEADER.unpack(message).id != LckNotice.LOST:
+        kind = RESPONSE_HEADER.unpack(message).id
+        if kind == LckNotice.GRANTED and self._waiters is not None:
+            self._waiters.notify(LCK_GRANTED_NOTICE.unpack(message))
+        if kind != LckNotice.LOST:
             return None
         lock = self._locks.get(LCK_LOST_NOTICE.unpack(message).lock)
         if lock is not None:
@@ -632,6 +694,18 @@ class Handle(WaitingHandle[Lost]):
 
     def _call_back(self, event: Lost) -> None:
         """Do nothing: there is no callback, and a program that dispatches checks `Lock.lost`."""
+
+
+def _lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:
+    flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
+    fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
+    return LCK_LOCK_REQUEST.pack(LckLockRequest(kind, LCK_LOCK_REQUEST.size, *fields))
+
+
+def _refusal(name: bytes, status: int | None) -> CsException:
+    if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
+        return DeadlockError(f"{_LOCK}: the holder of {name!r} waits for this thread")
+    return LockedError(f"{_LOCK}: {name!r} is not free")
 
 
 def _wait_for(ticket: int) -> bytes:

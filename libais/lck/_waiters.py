@@ -1,0 +1,129 @@
+"""The lock requests of asyncio tasks.  Two threads serve all tasks that wait on one handle."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import queue
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, Final, TypeVar
+
+from aisexec_ipc import deadline
+from aisexec_ipc.layouts.lck import LckGrantedNotice
+from libais._common.handle import until_ready
+from libais._common.threads import wake_when_done
+from libais.errors import CsException
+
+IDLE_TIME: Final = 0.25
+"""The seconds after which a thread without work exits."""
+
+T = TypeVar("T")
+
+Reader = Callable[[float], object]
+"""Waits for notices for at most this many seconds, and passes them to `Waiters.notify`."""
+
+
+async def result_of(future: Future[T]) -> T:
+    """Wait for a future without cancelling it.  Raises `Expired` at the end of a `libais.timeout`."""
+    await until_ready(wake_when_done(future), None)
+    return future.result()
+
+
+class Waiters:
+    """Runs the tasks' short calls in order in one thread, and reads the daemon's notices in another."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        """Protects the two flags.  It is never held during a blocking call."""
+        self._is_calling = self._is_reading = False
+        self._calls: queue.Queue[tuple[Future[Any], Callable[[], object]]] = queue.Queue()
+        self._outcomes: dict[int, Future[LckGrantedNotice]] = {}
+        """By lock id.  The daemon's limit lck.opens bounds them."""
+
+    def submit(self, call: Callable[[], T]) -> Future[T]:
+        """Run `call` after all earlier ones.  No deadline of the caller interrupts it."""
+        future: Future[T] = Future()
+        with self._lock:
+            self._calls.put((future, call))
+            if not self._is_calling:
+                threading.Thread(target=self._run_calls, name="libais.lck.calls", daemon=True).start()
+                self._is_calling = True
+        return future
+
+    def _run_calls(self) -> None:
+        while True:
+            try:
+                future, call = self._calls.get(timeout=IDLE_TIME)
+            except queue.Empty:
+                with self._lock:
+                    if self._calls.empty():
+                        self._is_calling = False
+                        return
+                continue
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(call())
+                except Exception as error:
+                    future.set_exception(error)
+
+    async def acquire(
+        self, number: int, request: Callable[[], object], withdraw: Callable[[], object], read: Reader
+    ) -> LckGrantedNotice:
+        """Run `request` for the lock id `number`, and return the daemon's notice of the outcome.
+
+        withdraw: runs after `request` if the task gets no notice, even though the lock may be granted.
+        read: only a running thread keeps it, so that an unused handle can be collected.
+        """
+        outcome: Future[LckGrantedNotice] = Future()
+
+        def begin() -> None:
+            try:
+                self._expect(number, outcome, read)
+                request()
+            except Exception as error:
+                self._fail(number, error)
+
+        def end() -> None:
+            self._outcomes.pop(number, None)
+            withdraw()
+
+        begun = self.submit(begin)
+        try:
+            return await result_of(outcome)
+        except BaseException as error:
+            if not begun.cancel():
+                ended = self.submit(end)
+                if not isinstance(error, GeneratorExit):
+                    # The program's next call should find the lock free.  A daemon that hangs delays no task.
+                    await asyncio.wait([wake_when_done(ended)], timeout=deadline.CLEAN_UP_TIME)
+            raise
+
+    def _expect(self, number: int, outcome: Future[LckGrantedNotice], read: Reader) -> None:
+        with self._lock:
+            self._outcomes[number] = outcome
+            if not self._is_reading:
+                threading.Thread(target=self._read, args=[read], name="libais.lck.read", daemon=True).start()
+                self._is_reading = True
+
+    def _read(self, read: Reader) -> None:
+        while True:
+            try:
+                read(IDLE_TIME)
+            except CsException as error:
+                for number in list(self._outcomes):
+                    self._fail(number, type(error)(error.what, code=error.code, advice=error.advice))
+            with self._lock:
+                if not self._outcomes:
+                    self._is_reading = False
+                    return
+
+    def notify(self, notice: LckGrantedNotice) -> None:
+        """Wake the task that waits for this notice, unless it has withdrawn its request."""
+        with contextlib.suppress(KeyError):
+            self._outcomes.pop(notice.lock).set_result(notice)
+
+    def _fail(self, number: int, error: Exception) -> None:
+        with contextlib.suppress(KeyError):
+            self._outcomes.pop(number).set_exception(error)
