@@ -11,7 +11,7 @@ import time
 from typing import Final
 
 from aisexec_ipc import deadline
-from aisexec_ipc._ring import Ring
+from aisexec_ipc._ring import Ring, file_sizes
 from aisexec_ipc.addresses import DIRECTORY_VARIABLE, abstract_address, paths, socket_directory
 from aisexec_ipc.connection import LIMIT_BULK, LIMIT_NORMAL, Connection, IpcError, Rings
 from aisexec_ipc.layouts.headers import (
@@ -23,6 +23,7 @@ from aisexec_ipc.layouts.headers import (
     ConnectResponse,
 )
 from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MAX
+from aisexec_ipc.ring_sizes import RingSizes, pack_request
 from aisexec_ipc.waiting import Waiter, default_waiter, original
 
 __all__ = ["LIMIT_BULK", "LIMIT_NORMAL", "Connection", "IpcError", "connect"]
@@ -42,6 +43,7 @@ def connect(
     service: str,
     *,
     max_msg_size: int = MESSAGE_SIZE,
+    ring_sizes: RingSizes | None = None,
     timeout: float | None = None,
     waiter: Waiter | None = None,
 ) -> Connection:
@@ -49,6 +51,7 @@ def connect(
 
     If AISEXEC_SOCKET_DIR is set, only the daemon that listens in that directory is tried.
     max_msg_size: the requested size limit for requests and events, in bytes.
+    ring_sizes: lower limits for single rings, which save shared memory.  Older daemons ignore them.
     timeout: seconds to wait for the handshake; None waits indefinitely, as the C libraries do.
     waiter: see the `waiting` module.  The default is gevent's if monkey patching is active.
     Raises IpcError with ECONNREFUSED (daemon not running), EAGAIN (not ready), EACCES (not permitted), ENOSYS
@@ -57,12 +60,15 @@ def connect(
     waiter = waiter or default_waiter()
     sock = _find_service(service, waiter)
     try:
-        answer = _handshake(sock, service, max_msg_size, timeout, waiter)
-        rings = _open_rings(answer, service)
+        if ring_sizes is None:
+            request = CONNECT_REQUEST.pack(ConnectRequest(CONNECT_ID, CONNECT_REQUEST.size, max_msg_size))
+        else:
+            request = pack_request(max_msg_size, ring_sizes)
+        rings = _open_rings(_handshake(sock, service, request, timeout, waiter), service, ring_sizes)
     except BaseException:
         sock.close()
         raise
-    return Connection(service, sock, rings, answer.max_msg_size, waiter)
+    return Connection(service, sock, rings, rings.request.max_msg_size, waiter)
 
 
 def _find_service(service: str, waiter: Waiter) -> socket.socket:
@@ -145,9 +151,8 @@ def _connect_text(service: str, error: OSError) -> str:
 
 
 def _handshake(
-    sock: socket.socket, service: str, max_msg_size: int, timeout: float | None, waiter: Waiter
+    sock: socket.socket, service: str, request: bytes, timeout: float | None, waiter: Waiter
 ) -> ConnectResponse:
-    request = CONNECT_REQUEST.pack(ConnectRequest(CONNECT_ID, CONNECT_REQUEST.size, max_msg_size))
     try:
         sock.send(request, socket.MSG_NOSIGNAL)
         answer = CONNECT_RESPONSE.unpack(_receive_answer(sock, service, timeout, waiter))
@@ -199,15 +204,20 @@ def _refusal_text(service: str, code: int) -> str:
         return f"the daemon has no service {service!r}"
     if code == errno.EMFILE:
         return "the daemon accepts no more connections: its log names the limit"
+    if code == errno.ENOSPC:
+        return f"the daemon has no room in /dev/shm for another connection to service {service!r}"
     return f"service {service!r} refused the connection: {os.strerror(code)}"
 
 
-def _open_rings(answer: ConnectResponse, service: str) -> Rings:
+def _open_rings(answer: ConnectResponse, service: str, asked: RingSizes | None) -> Rings:
     rings: list[Ring] = []
+    limit = answer.max_msg_size
+    sizes = RingSizes(limit, limit, limit) if asked is None else asked.within(limit)
     try:
-        for field in (answer.request, answer.response, answer.event):
+        for field, size in zip((answer.request, answer.response, answer.event), sizes, strict=True):
             base = os.fsdecode(field.split(b"\0", 1)[0])
-            rings.append(Ring.open(base, answer.max_msg_size))
+            is_granted = size == limit or os.stat(f"{base}-data").st_size == file_sizes(base, size)[1]
+            rings.append(Ring.open(base, size if is_granted else limit))
     except OSError as error:
         for ring in rings:
             ring.close()

@@ -15,6 +15,7 @@ from aisexec_ipc.layouts.headers import (
     ConnectResponse,
 )
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.ring_sizes import RingSizes, requested_sizes
 from aisexec_ipc.ringset import Credentials, RingSet
 
 CREDENTIALS: Final = struct.Struct("iII")
@@ -66,6 +67,11 @@ class Handshake:
             raise HandshakeError("no credentials came with the set-up request")
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
         return request, self._creds
+
+    def ring_sizes(self, max_msg_size: int) -> RingSizes | None:
+        """Return the ring sizes for a complete request, or None if all rings are to have `max_msg_size`."""
+        sizes = requested_sizes(self._data)
+        return None if sizes is None else sizes.within(max_msg_size)
 
     def answer(self, response: ConnectResponse) -> None:
         """Send the response with one send, because the client reads only once.  Raises HandshakeError."""

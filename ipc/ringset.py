@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from aisexec_ipc import semaphores, shared_memory
 from aisexec_ipc._ring import Ring, file_sizes
+from aisexec_ipc.ring_sizes import RingSizes
 
 HEADER_SUFFIX = "-header"
 DATA_SUFFIX = "-data"
@@ -89,8 +90,12 @@ class RingSet:
         *,
         flow_level: int = 0,
         sysv: bool = False,
+        sizes: RingSizes | None = None,
     ) -> RingSet:
-        """Create the directory and rings, owned by the client. Raises OSError and leaves nothing behind."""
+        """Create the directory and rings, owned by the client. Raises OSError and leaves nothing behind.
+
+        sizes: replaces `max_msg_size` for each ring.
+        """
         directory = make_directory(f"{run_dir}/qb-{os.getpid()}-{creds.pid}-{fd}-")
         rings = RingSet(directory, service)
         made: list[Ring] = []
@@ -100,7 +105,7 @@ class RingSet:
                     rings._semaphore_ids.append(semaphores.create(creds.uid, creds.gid))
                 ring = create_ring(
                     f"{directory}/{name}",
-                    max_msg_size,
+                    max_msg_size if sizes is None else getattr(sizes, kind),
                     user_data=flow_level if kind == "request" else 0,
                     uid=creds.uid,
                     gid=creds.gid,

@@ -28,6 +28,12 @@ IDLE_LOCK_NAMES_MAX: Final = 128
 # After this many events, the handle drains the socket and yields to other greenlets or tasks.
 EVENTS_PER_TURN: Final = 64
 
+# The message size of connections for locks, quorum and single numbers.  A page of the lock table fits.
+SHORT_MESSAGE_SIZE: Final = 48 * 1024
+# The rings of a connection's key-value store.  Longer requests and answers travel in parts.
+KV_REQUEST_RING: Final = 256 * 1024
+KV_ANSWER_RING: Final = 388 * 1024
+
 # The number of random shared-memory names to try.
 SHARED_MEMORY_ATTEMPTS: Final = 16
 

@@ -42,6 +42,7 @@ from libais._common.records import record
 from libais._common.threads import threaded
 from libais._common.types import Dispatch, RingId
 from libais.errors import InvalidParamError, LibraryError
+from libais.limits import SHORT_MESSAGE_SIZE
 
 __all__ = [
     "Dispatch",
@@ -100,6 +101,7 @@ class Handle(ContextHandle[Event]):
     """
 
     _prefix = "quorum"
+    _message_size = SHORT_MESSAGE_SIZE
 
     def __init__(
         self,

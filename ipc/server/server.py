@@ -526,6 +526,7 @@ class Server(ServerState):
                 size,
                 flow_level=self._levels[service],
                 sysv=self._sysv,
+                sizes=handshake.ring_sizes(size),
             )
         except OSError as error:
             self._log.limited(

@@ -18,6 +18,8 @@ from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._common.types import Dispatch
 from libais.errors import (
@@ -84,6 +86,10 @@ class ServiceHandle(Generic[E]):
     _needs_quorum = False
     """True if the service answers TRY_AGAIN while the node has no quorum."""
 
+    _message_size = MESSAGE_SIZE
+    _ring_sizes: RingSizes | None = None
+    """These two determine the connection's shared memory.  See `aisexec_ipc.client.connect`."""
+
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
     ) -> None:
@@ -92,18 +98,24 @@ class ServiceHandle(Generic[E]):
         self._abandoned_iterations: deque[Callable[[], None]] = deque()
         self._directory = socket_directory()
         """Further connections of this handle must reach the same daemon."""
-        self._connection = self._connect(service, connect_timeout, waiter)
+        self._connection = self._connect(
+            service, connect_timeout, waiter, self._message_size, self._ring_sizes
+        )
         self._waiter = self._connection.waiter
         # Held during callbacks, so that threads see events in order.  It is recursive, so that a callback may
         # call dispatch.
         self._dispatch_lock = self._waiter.recursive_lock()
 
-    def _connect(self, service: str, timeout: float | None, waiter: Waiter | None) -> Connection:
+    def _connect(
+        self, service: str, timeout: float | None, waiter: Waiter | None, size: int, sizes: RingSizes | None
+    ) -> Connection:
         retry = Retry(self.retry_for)
         while True:
             try:
                 with using_directory(self._directory):
-                    return connect(service, timeout=timeout, waiter=waiter)
+                    return connect(
+                        service, max_msg_size=size, ring_sizes=sizes, timeout=timeout, waiter=waiter
+                    )
             except OSError as error:
                 failure = from_os_error(error, f"{service}_initialize")
                 may_pass = error.errno in NOT_RUNNING or isinstance(failure, TryAgainError)

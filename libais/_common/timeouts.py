@@ -19,7 +19,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import GETQUORATE_RESPONSE, SERVICE_NAME, QuorumRequest
 from aisexec_ipc.waiting import Waiter
 from libais.errors import CsException, LibraryError, NoQuorumError, TimedOutError, with_builtin
-from libais.limits import QUORUM_QUERY_TIMEOUT
+from libais.limits import QUORUM_QUERY_TIMEOUT, SHORT_MESSAGE_SIZE
 
 QUORUM_CHECK_INTERVAL: Final = 1.0
 """The seconds between two checks whether a call that is overdue waits for quorum."""
@@ -42,7 +42,11 @@ def node_state(waiter: Waiter | None = None) -> NodeState:
     try:
         with (
             deadline.Deadline(QUORUM_QUERY_TIMEOUT),
-            contextlib.closing(connect(SERVICE_NAME, timeout=QUORUM_QUERY_TIMEOUT, waiter=waiter)) as link,
+            contextlib.closing(
+                connect(
+                    SERVICE_NAME, max_msg_size=SHORT_MESSAGE_SIZE, timeout=QUORUM_QUERY_TIMEOUT, waiter=waiter
+                )
+            ) as link,
         ):
             answer = link.call(pack_request(QuorumRequest.GETQUORATE))
     except deadline.Expired:

@@ -120,7 +120,7 @@ class WaitingHandle(ServiceHandle[E]):
 
     def _connect_again(self, service: str) -> Connection:
         with using_directory(self._directory):
-            return connect(service, waiter=self._waiter)
+            return connect(service, max_msg_size=self._message_size, waiter=self._waiter)
 
     def close(self) -> None:
         """Disconnect and release everything. Blocked calls raise BadHandleError. It is safe to repeat."""

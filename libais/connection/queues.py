@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, TypedDict
 
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from libais import msg
 from libais._common.sa_types import Name
 from libais.connection.session import DISCONNECTED, DISCONNECTION, Link, Loss, Session, in_python_terms
@@ -30,6 +31,12 @@ class QueueOptions(TypedDict, total=False):
     max_deliveries: int | None
     dead_letter: Name | None
     prefetch: int
+
+
+class _QueueHandle(msg.Handle):
+    """A handle that sends nothing, because its work queue has a connection of its own."""
+
+    _message_size = MESSAGE_SIZE_MIN
 
 
 class Job:
@@ -77,9 +84,9 @@ class Queue(Stream[msg.Handle, "msg.WorkQueue", Job]):
     ) -> None:
         self._held: weakref.WeakSet[Job] = weakref.WeakSet()
         """The jobs that the program has got and has not settled."""
-        link = Link(
+        link: Link[msg.Handle, msg.WorkQueue] = Link(
             session,
-            msg.Handle,
+            _QueueHandle,
             lambda handle: handle.work_queue(name, timeout=math.inf, **options),
             self._losses,
             ANSWER_MARGIN,

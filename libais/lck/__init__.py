@@ -84,7 +84,7 @@ from libais.errors import (
 )
 from libais.lck._idle import IdleResources
 from libais.lck._watch import Watch
-from libais.limits import IDLE_LOCK_NAMES_MAX, RETRY_PAUSE_MAX
+from libais.limits import IDLE_LOCK_NAMES_MAX, RETRY_PAUSE_MAX, SHORT_MESSAGE_SIZE
 
 if TYPE_CHECKING:
     from libais.lck._leaders import Leader, LeaderValues
@@ -288,6 +288,7 @@ class Handle(WaitingHandle[Lost]):
 
     _prefix = "saLck"
     _needs_quorum = True
+    _message_size = SHORT_MESSAGE_SIZE
 
     def __init__(
         self,

@@ -76,6 +76,7 @@ from aisexec_ipc.layouts.msg import (
 )
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import Waiter
 from libais._common import set_public_module, timeouts
 from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
@@ -110,7 +111,7 @@ from libais.msg._types import (
     to_notifications,
     to_status,
 )
-from libais.msg._work import ROUND_TRIP, Job, JobLostError, WorkQueue, open_request
+from libais.msg._work import RING_SIZES, ROUND_TRIP, Job, JobLostError, WorkQueue, open_request
 
 __all__ = [
     "DATA_MAX",
@@ -384,7 +385,7 @@ class Handle(WaitingHandle[Event]):
         self._check_open("work_queue")
         # The operation keeps its own timeout. This one ends the calls that block if the daemon hangs.
         with timeouts.timeout((self.retry_for if timeout is None else timeout) + 2 * ROUND_TRIP):
-            connection = self._connect(SERVICE_NAME, None, self._waiter)
+            connection = self._connect(SERVICE_NAME, None, self._waiter, MESSAGE_SIZE, RING_SIZES)
             queue = WorkQueue(connection, encode(name), self.retry_for)
             self._work_queues.difference_update([one for one in list(self._work_queues) if one.closed])
             self._work_queues.add(queue)

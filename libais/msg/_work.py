@@ -32,6 +32,8 @@ from aisexec_ipc.layouts.msg_work import (
     unpack_jobs,
     unpack_tags,
 )
+from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
+from aisexec_ipc.ring_sizes import RingSizes
 from libais._common.closing import Closing
 from libais._common.sa_types import Name, as_bytes, decode, encode, packed_name, to_time
 from libais.errors import (
@@ -56,6 +58,9 @@ ROUND_TRIP: Final = 1.0
 
 CLOSE_TIMEOUT: Final = 5.0
 """Seconds for which `close` waits until the prefetched jobs are back in their queue."""
+
+RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
+"""Jobs travel in requests and notices.  The only response is the short one to OPEN."""
 
 _ADVICE: Final[dict[int, str]] = {
     CsError.EXIST: "an ordinary queue has this name or that of the dead-letter queue; use another name",
