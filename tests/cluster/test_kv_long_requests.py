@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -12,6 +13,10 @@ import libais
 from aisexec_ipc import kv as wire
 from aisexec_tools.testing import dev_node
 from libais import kv
+from tests.conftest import need
+from tests.harness.cluster import Cluster
+from tests.harness.config_file import Settings
+from tests.harness.released import BUILD_TIMEOUT, released
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -21,13 +26,13 @@ FIRST, SECOND = (random.Random(seed).randbytes(wire.REQUEST_BYTES_MAX - 2) for s
 
 @pytest.fixture(scope="module")
 def node():
-    with dev_node() as started, started.selected():
+    with dev_node() as started:
         yield started
 
 
 @pytest.fixture
 def store(node):
-    with libais.connect(timeout=TIMEOUT) as cluster:
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
         cluster.kv.delete("", prefix=True)
         yield cluster.kv
 
@@ -59,3 +64,39 @@ def test_pipeline_keeps_the_order_of_long_and_short_requests(store):
         read = pipeline.send(wire.Range(b"k"))
         answer = next(one for one in pipeline.events() if one.call == read)
     assert answer.result.entries[0].value == FIRST
+
+
+def run(node, statement):
+    """Run a statement with `store` on a node of a cluster, and return what it has printed."""
+    program = f"""
+import libais
+with libais.connect(timeout={TIMEOUT}) as cluster:
+    store, long = cluster.kv, bytes(range(256)) * 6000
+    try:
+        {statement}
+    except ValueError as error:
+        print(error)
+"""
+    return node.run([sys.executable, "-c", program], 2 * TIMEOUT).strip()
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(BUILD_TIMEOUT + 240)
+def test_release_140_joins_a_store_with_long_values_and_brings_its_limit(tmp_path):
+    need("aaa")
+    with Cluster("aaa", tmp_path, Settings(totem={"token": 3000})) as cluster:
+        cluster.start()
+        run(cluster[1], "store.list()")  # a store begins only with all nodes
+        cluster[3].stop()
+        run(cluster[1], "store.put('k', long)")
+        cluster[3].install(released())
+        for _ in "transferred", "restarted":
+            cluster[3].start()
+            cluster.wait_formed()
+            assert run(cluster[3], "print(store.get('k').value == long)") == "True"
+            assert "while a node runs release 1.4.0" in run(cluster[1], "store.put('l', long)")
+            assert run(cluster[1], "store.put('l', long[:999_000])") == ""
+            assert run(cluster[3], "print(len(store.get('l').value))") == "999000"
+            cluster[3].stop()
+        assert run(cluster[1], "store.put('l', long)") == ""
+        assert run(cluster[2], "print(store.get('l').value == long)") == "True"
