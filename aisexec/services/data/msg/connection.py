@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
 from typing import NamedTuple
 
 from aisexec.services.base.service import Client
+from aisexec.services.data.msg.table import Change
+from aisexec_ipc.layouts.msg import MsgChange
 
 
 class Opened(NamedTuple):
@@ -17,6 +20,15 @@ class Opened(NamedTuple):
     """Serial number of the Open operation."""
     name: bytes
     flags: int
+
+
+class Missed(NamedTuple):
+    """The changes of a group of which a client has not been notified yet."""
+
+    flags: int
+    last: Change
+    queues: dict[bytes, MsgChange]
+    """The net change of each queue."""
 
 
 @dataclass(slots=True)
@@ -32,3 +44,11 @@ class Connection:
     """The number of asynchronous calls whose operations have not been delivered yet."""
     deferred: deque[Callable[[], None]] = field(default_factory=deque)
     """Requests deferred until earlier asynchronous calls finish, so that results arrive in call order."""
+    allowance: int = 0
+    """The bytes of notices that may be sent before the client's backlog is checked again."""
+    allowed_at: float = -inf
+    behind: dict[int | bytes, Callable[[], None]] = field(default_factory=dict)
+    """What sends the notices that wait for room, by the serial number of an open queue or a group's name."""
+    is_polled: bool = False
+    missed: dict[bytes, Missed] = field(default_factory=dict)
+    """The changes of each group that wait for room."""

@@ -71,6 +71,9 @@ MSG_TRACKS_MAX: Final = 1024
 MSG_CALLS_MAX: Final = 1024
 """Maximum number of calls of one connection that may wait for messages or replies."""
 
+MSG_NOTICE_BYTES_AHEAD: Final = 2 * 1024 * 1024
+"""While this much waits for room in a client's ring, notices of messages and of group changes wait, too."""
+
 
 class Limits(NamedTuple):
     """The configurable limits. Each field is named after its key in section msg."""

@@ -32,9 +32,11 @@ class Get(BlockedCall):
 class Reader:
     """The read positions and waiting calls of a queue that a local client has open."""
 
-    __slots__ = ("announced", "conn", "next", "notice", "queue", "reported", "waiting")
+    __slots__ = ("announced", "conn", "next", "notice", "queue", "reported", "serial", "waiting")
 
-    def __init__(self, queue: Queue, conn: Connection, notice: bytes) -> None:
+    def __init__(self, serial: int, queue: Queue, conn: Connection, notice: bytes) -> None:
+        self.serial = serial
+        """The serial number of the Open operation."""
         self.queue = queue
         self.conn = conn
         self.notice = notice

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import count
 from typing import Final
 
@@ -23,6 +24,7 @@ from aisexec.services.data.msg.connection import Connection
 from aisexec.services.data.msg.items import MSG_STORED, data_size
 from aisexec.services.data.msg.limits import MSG_MANY_BYTES_MAX, MSG_MANY_MAX
 from aisexec.services.data.msg.messages import Epoch, Removal, Taken
+from aisexec.services.data.msg.pacing import Pacer
 from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.reader import Get, HeldResponse, Reader, request_with
@@ -70,6 +72,7 @@ class Reading:
     ) -> None:
         """Create the readers. `opened` returns the queue for the serial number of a local Open operation."""
         self._context = context
+        self._pacer = Pacer(context)
         self._opened = opened
         self._outbox = outbox
         self._tickets = tickets
@@ -118,14 +121,22 @@ class Reading:
         queue = self._opened(serial)  # a merge may have closed it while the open was being committed
         if queue is None:
             return
-        reader = self._readers[serial] = Reader(queue, conn, notice)
+        reader = self._readers[serial] = Reader(serial, queue, conn, notice)
         self._announce(reader)
 
     def _announce(self, reader: Reader) -> None:
         """Notify a reader's client of each unread message that it has not been notified of yet."""
-        for _ in range(reader.unread - reader.announced if reader.notice else 0):
+        if reader.notice:
+            self._notify(reader, reader.unread - reader.announced)
+
+    def _notify(self, reader: Reader, messages: int) -> None:
+        conn = reader.conn
+        for _ in range(messages):
+            if not self._pacer.has_room(conn):
+                self._pacer.wait(conn, reader.serial, partial(self._announce, reader))
+                return
             reader.announced += 1
-            self._context.event(reader.conn.client.id, reader.notice)
+            self._pacer.send(conn, reader.notice)
 
     def arrived(self, queue: Queue) -> None:
         """Notify the local reader of a queue, if any, that a message has arrived."""
@@ -133,8 +144,7 @@ class Reading:
         if reader is None:
             return
         if reader.notice:
-            reader.announced += 1
-            self._context.event(reader.conn.client.id, reader.notice)
+            self._notify(reader, 1)
         if reader.waiting:
             self.serve(reader)
 
@@ -142,6 +152,7 @@ class Reading:
         """Remove a reader. Its pending removals are multicast now, so that they precede the queue's Close."""
         reader = self._readers.pop(serial, None)
         if reader is not None:
+            reader.conn.behind.pop(serial, None)
             self.interrupt(reader)
             if reader.queue.key in self._taken:
                 self.send_removals()

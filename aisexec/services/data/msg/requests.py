@@ -192,6 +192,7 @@ class Requests:
     def disconnected(self, client: Client) -> None:
         """Close a departed client's queues and cancel its waiting calls."""
         conn = self.connections.pop(client.id)
+        conn.behind.clear()
         self._drop_call(self._tickets.on_disconnect(client.id))
         self.reading.end_held(lambda held: held.client == client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):

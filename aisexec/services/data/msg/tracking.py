@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 from aisexec.services.base.service import Context
-from aisexec.services.data.msg.connection import Connection
+from aisexec.services.data.msg.connection import Connection, Missed
+from aisexec.services.data.msg.pacing import Pacer
 from aisexec.services.data.msg.table import Change, Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import (
@@ -36,6 +38,7 @@ class Tracking:
         self._context = context
         self._table = table
         self._connections = connections
+        self._pacer = Pacer(context)
         self._number = 0
 
     def track(self, conn: Connection, message: bytes, name: bytes) -> None:
@@ -43,6 +46,7 @@ class Tracking:
         request = MSG_TRACK_REQUEST.unpack(message)
         flags, wanted = request.flags, request.flags & (Track.CHANGES | Track.CHANGES_ONLY)
         group = self._table.groups.get(name)
+        self._send_missed(conn, name)  # they are older than the result of this call
         listed: Items = ()
         error = CsError.OK
         if not flags or flags & ~FLAGS or wanted == Track.CHANGES | Track.CHANGES_ONLY:
@@ -68,6 +72,8 @@ class Tracking:
     def stop(self, conn: Connection, name: bytes) -> tuple[CsError, int]:
         """Stop tracking a group. Return the result and the number of the last notification sent."""
         tracked = conn.tracks.pop(name, None)
+        conn.missed.pop(name, None)
+        conn.behind.pop(name, None)
         self.forget_unused(name)
         return CsError.NOT_EXIST if tracked is None else CsError.OK, self._number
 
@@ -77,14 +83,30 @@ class Tracking:
             self._table.tracked.discard(name)
 
     def notify(self, changes: Sequence[Change]) -> None:
-        """Notify the clients that track the changed groups. The changed queue is listed first."""
+        """Notify the clients that track the changed groups. One that is behind gets their net changes."""
         for change in changes:
-            changed = [(change.queue, change.change)]
-            rest = [(name, MsgChange.NO_CHANGE) for name in change.members if name != change.queue]
+            name = change.group
             for conn in self._connections.values():
-                if flags := conn.tracks.get(change.group):
-                    listed = changed if flags == Track.CHANGES_ONLY else changed + rest
-                    self._send(conn, change.group, change.policy, len(change.members), listed)
+                if flags := conn.tracks.get(name):
+                    queues = conn.missed[name].queues if name in conn.missed else {}
+                    _combine(queues, change)
+                    conn.missed[name] = Missed(flags, change, queues)
+                    if self._pacer.has_room(conn):
+                        self._send_missed(conn, name)
+                    else:
+                        self._pacer.wait(conn, name, partial(self._send_missed, conn, name))
+
+    def _send_missed(self, conn: Connection, name: bytes) -> None:
+        """Send one notification for the changes of a group. The changed queues are listed first."""
+        conn.behind.pop(name, None)
+        missed = conn.missed.pop(name, None)
+        if missed is None or not missed.queues:
+            return
+        flags, last, queues = missed
+        listed = list(queues.items())
+        if flags != Track.CHANGES_ONLY:
+            listed += [(queue, MsgChange.NO_CHANGE) for queue in last.members if queue not in queues]
+        self._send(conn, name, last.policy, len(last.members), listed)
 
     def groups(self) -> dict[bytes, dict[bytes, bool]]:
         """Return the tracked groups, each with its queues' names and whether they are open."""
@@ -131,7 +153,19 @@ class Tracking:
             policy=policy,
             group=pack_name(name),
         )
-        self._context.event(conn.client.id, MSG_GROUP_CHANGED_NOTICE.pack(head) + items)
+        self._pacer.send(conn, MSG_GROUP_CHANGED_NOTICE.pack(head) + items)
+
+
+def _combine(queues: dict[bytes, MsgChange], change: Change) -> None:
+    """Add a change to the net changes, which so name only the old and the new members."""
+    earlier = queues.get(change.queue)
+    if earlier is MsgChange.ADDED:
+        if change.change is MsgChange.REMOVED:
+            del queues[change.queue]
+    elif earlier is MsgChange.REMOVED:
+        queues[change.queue] = MsgChange.STATE_CHANGED
+    else:
+        queues[change.queue] = change.change
 
 
 def _notification(listed: tuple[bytes, MsgChange]) -> bytes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.data.msg.capacity import Capacity
+from aisexec.services.data.msg.limits import MSG_NOTICE_BYTES_AHEAD
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg
 from aisexec_ipc.layouts.msg import MsgCapacity, MsgChange, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
@@ -107,6 +108,45 @@ def changes(client: FakeClient) -> list[tuple[int, list[tuple[bytes, int]]]]:
         ]
         found.append((head.member_count, [(name_of(item.queue), item.change) for item in items]))
     return found
+
+
+def test_tracker_that_is_behind_gets_the_net_changes(ring: Ring, monkeypatch) -> None:
+    tracker, other = FakeClient(ring.nodes[0]), FakeClient(ring.nodes[1])
+    other.group()
+    fill(other, b"stays", b"goes", b"returns", b"comes", b"passes")
+    for name in (b"stays", b"goes", b"returns"):
+        other.insert(name)
+    tracker.track(Track.CHANGES)
+    with monkeypatch.context() as patch:
+        patch.setattr(tracker.node.context, "queued_bytes", lambda client: MSG_NOTICE_BYTES_AHEAD)
+        other.insert(b"passes")
+        for name in (b"goes", b"returns", b"passes"):
+            other.insert(name, call=MsgRequest.GROUP_REMOVE)
+        for name in (b"returns", b"comes"):
+            other.insert(name)
+        other.close(4)
+        ring.pass_time(1)
+        assert not changes(tracker)
+    ring.pass_time(1)
+    net = [(b"goes", MsgChange.REMOVED), (b"returns", MsgChange.STATE_CHANGED), (b"comes", MsgChange.ADDED)]
+    assert changes(tracker) == [(3, [*net, (b"stays", MsgChange.NO_CHANGE)])]
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_notices_of_messages_wait_for_their_reader(ring: Ring, monkeypatch, closes: bool) -> None:
+    reader, sender = FakeClient(ring.nodes[0]), FakeClient(ring.nodes[1])
+    reader.open(flags=msg.MsgOpenFlag.CREATE | msg.MsgOpenFlag.RECEIVE_CALLBACK)
+    with monkeypatch.context() as patch:
+        patch.setattr(reader.node.context, "queued_bytes", lambda client: MSG_NOTICE_BYTES_AHEAD)
+        for _ in range(3):
+            sender.put(b"m")
+        assert reader.get() == (OK, b"m")
+        ring.pass_time(1)
+        assert not reader.notices(MsgNotice.RECEIVED)
+    if closes:
+        reader.close()
+    ring.pass_time(1)
+    assert len(reader.notices(MsgNotice.RECEIVED)) == (0 if closes else 2)
 
 
 def test_tracking_reports_member_changes(ring: Ring) -> None:
