@@ -23,8 +23,7 @@ def health(url):
 
 def wait_healthy(url):
     """The first answer must be a good one, because a client would not try another endpoint after it."""
-    wait_until(lambda: health(url), TIMEOUT, "the gateway to accept connections")
-    assert health(url) == 200
+    assert wait_until(lambda: health(url), TIMEOUT, "the gateway to accept connections") == 200
 
 
 def assert_closed(watch):
