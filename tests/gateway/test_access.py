@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 import stat
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 import pytest
 
@@ -153,6 +153,23 @@ def test_tls_admits_only_client_certificates_of_its_authority(node, tmp_path):
                     assert next(watch)["created"]
                     client.call("kv/put", {"key": "dGxz", "value": "QUFB" * 100_000})
                     assert next(watch)["events"][0]["kv"]["value"] == "QUFB" * 100_000
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize(("sent", "is_logged"), [(b"", False), (b"GET / HTTP/1.1\r\n\r\n", True)])
+def test_client_that_only_hangs_up_is_no_tls_failure(node, tmp_path, sent, is_logged):
+    files = TLS_FILES.format(make_certificates(tmp_path / "ours"))
+    with (
+        gateway(node, tmp_path, f"kv {{\nlisten: https://127.0.0.1:0\n{files}}}\n") as url,
+        socket.create_connection(("127.0.0.1", port_of(url)), TIMEOUT) as sock,
+        suppress(ConnectionResetError),
+    ):
+        sock.sendall(sent)
+        if not sent:
+            sock.shutdown(socket.SHUT_WR)
+        while sock.recv(100):
+            pass
+    assert ("TLS handshake failed" in (tmp_path / "gateway.log").read_text()) == is_logged
 
 
 @pytest.mark.parametrize("limit", [{"HANDSHAKE_TIMEOUT": 0.1}, {"HANDSHAKES_MAX": 1}], ids=str)

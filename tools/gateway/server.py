@@ -122,6 +122,8 @@ class Server:
         peer.sock = self._context.wrap_socket(peer.sock, server_side=True, do_handshake_on_connect=False)
         try:
             peer.sock.do_handshake()
+        except ssl.SSLEOFError:
+            raise  # the client has only hung up, as kube-apiserver often does
         except ssl.SSLError as error:
             log_rarely("TLS handshake failed", f"client {address}: {error}")
             raise
