@@ -30,6 +30,7 @@ ELSEWHERE = {
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
     "drbd": "tests/vm/test_drbd.py",
     "gfs2": "tests/vm/test_gfs2.py",
+    "kubernetes": "tests/drop_in/test_kubernetes.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py",
