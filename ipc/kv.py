@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
@@ -23,12 +24,10 @@ DEPTH_MAX: Final = 8
 """The levels of transactions, including the outermost."""
 ITEMS_MAX: Final = 4096
 """All comparisons and operations of one request together."""
-KEYS_MAX: Final = 250_000
+KEYS_MAX: Final = 300_000
 KEYS_PER_CALL_MAX: Final = 2 * KEYS_MAX
 """The keys in all ranges of one call. A read at an old revision also counts the changes since then."""
-DELETIONS_MAX: Final = 10_000
-"""The keys that one call deletes, and so also the keys of one lease. More would hold up the token."""
-STORE_BYTES_MAX: Final = 64 * 1024 * 1024
+STORE_BYTES_MAX: Final = 256 * 1024 * 1024
 """The size of all keys and values."""
 HISTORY_EVENTS_MAX: Final = 20_000
 HISTORY_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -303,7 +302,7 @@ class Done(NamedTuple):
 class Changes(NamedTuple):
     """Events of a watch, in order. All events of one revision are in one answer."""
 
-    events: tuple[Event, ...]
+    events: Sequence[Event]
 
 
 class Failure(NamedTuple):

@@ -20,7 +20,7 @@ NEW: Final = "new"
 """File name of a segment while it is being created."""
 
 CHUNK_BYTES: Final = 1024 * 1024
-"""Size of one read or write of a whole segment."""
+"""Size of one write of a whole segment."""
 
 BLOCK_BYTES: Final = 4096
 """Size of the reads that locate an I/O error."""
@@ -147,8 +147,7 @@ def _read_synced(path: str) -> Iterator[bytes]:
     try:
         os.fsync(file)
         with suppress(OSError):  # the small reads below get as far as possible, and then raise it again
-            while part := os.read(file, CHUNK_BYTES):
-                yield part
+            yield os.read(file, os.fstat(file).st_size)  # joining several parts would need twice the memory
         while part := os.read(file, BLOCK_BYTES):
             yield part
     finally:

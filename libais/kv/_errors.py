@@ -50,12 +50,13 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.TOO_MANY_OPERATIONS: (
         InvalidParamError,
         f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels, and a"
-        f" call may delete {kv.DELETIONS_MAX} keys and read {kv.KEYS_PER_CALL_MAX}: make smaller calls",
+        f" call may read {kv.KEYS_PER_CALL_MAX} keys, and delete 10000 while a node runs release 1.4.0:"
+        " make smaller calls",
     ),
     Error.TOO_LARGE: (
         TooBigError,
         f"a request may have {kv.REQUEST_BYTES_MAX} bytes of keys and values, and a key {kv.KEY_BYTES_MAX}"
-        " bytes, and a transaction must not read more than twice the store's capacity",
+        " bytes, and a transaction must not read more than the store's capacity",
     ),
     Error.TOO_LARGE_FOR_MEMBER: (
         TooBigError,
@@ -70,7 +71,7 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.NO_SPACE: (
         NoSpaceError,
         f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases), or"
-        f" the lease has {kv.DELETIONS_MAX} keys: delete some",
+        " a node runs release 1.4.0, which allows 64 MiB, and 10000 keys for a lease: delete some keys",
     ),
     Error.TOO_MANY_REQUESTS: (
         TryAgainError,

@@ -140,8 +140,8 @@ def load(directory):
         ring = cluster.wait_formed()
         report("start of a node", began)
         timed("first call after that", kv.Status())
-        assert timed("largest deletion", kv.Delete(b"00", b"01")).total == kv.DELETIONS_MAX
-        assert call.events == 3 * KEYS + kv.DELETIONS_MAX
+        assert timed("deletion", kv.Delete(b"00", b"01")).total == KEYS // 10
+        assert call.events == 3 * KEYS + KEYS // 10
         call(*(kv.Grant(LEASE, lease) for lease in range(1, WATCHES + 1)))
         for lease, (first, _) in enumerate(ranges, 1):
             write(first, lease)

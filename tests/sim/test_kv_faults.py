@@ -87,7 +87,10 @@ def when_receiving(simulation, nodeid, since, *faults):
     ],
     ids=" and ".join,
 )
-def test_ring_breaks_during_a_transfer_with_calls_waiting(faults):
+@pytest.mark.parametrize("sent", ["keys", variant("history")])
+def test_ring_breaks_during_a_transfer_with_calls_waiting(faults, sent, monkeypatch):
+    if sent == "keys":
+        monkeypatch.setattr(KeyValue, "_needs_only_history", lambda self, nodeid: False)
     keys = [f"p{n}" for n in range(5)]
     plan = THREE + "heal 12\n" + client(1, 1, "put p0 0", "watch") + "2 leave 3\n"
     plan += client(3, 2, *(f"put {key} 50000" for key in keys)) + "4 start 3\n"

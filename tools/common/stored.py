@@ -377,7 +377,7 @@ def _advanced(head: bytes) -> bytes:
     store.revision = max(store.revision + REVISION_JUMP, min(time.time_ns(), REVISION_MAX))
     digest = blake2b(kv_records.pack_head(store), digest_size=8).digest()
     store.cluster = int.from_bytes(digest, "little") >> 1 | 1
-    return kv_records.pack_head(store)
+    return kv_records.pack_head(store, version=kv_records.HEAD.unpack_from(head)[0])
 
 
 def restore_summary(found: list[Item]) -> str:

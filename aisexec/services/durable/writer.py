@@ -115,6 +115,11 @@ class Writer:
         return 0 if self._journal is None else self._journal.live_bytes
 
     @property
+    def bytes_waiting(self) -> int:
+        """Size of the writes that have not been handed to the disk yet."""
+        return 0 if self._journal is None else self._journal.bytes_waiting
+
+    @property
     def is_compared(self) -> bool:
         """True if the journal has caught up with the owners, so that a change may be written as a patch."""
         return self.writes and self._comparing is None
@@ -136,6 +141,10 @@ class Writer:
         """Delete a key."""
         if self._journal is not None:
             self._journal.delete(key)
+
+    def flush(self) -> None:
+        """Schedule a commit of writes that belong to no change."""
+        self._pump()
 
     def changed(self, position: int) -> None:
         """Note that an owner has written the change at `position`, and schedule a commit."""
@@ -215,7 +224,7 @@ class Writer:
             self.writes, self._comparing = True, self._compare()
         is_member = self._context.nodeid in view.members
         for _ in self._comparing or ():
-            if not is_member and self._journal is not None and self._journal.bytes_waiting > STEP_BYTES:
+            if not is_member and self.bytes_waiting > STEP_BYTES:
                 return
         self._comparing = None
         self.view, self.complete, self.position = view, self.complete or is_member, self._latest

@@ -116,7 +116,7 @@ def test_a_restore_advances_the_store_even_with_a_wrong_clock(tmp_path, monkeypa
     assert items(stored.read(None)) == items(before)
 
 
-@pytest.mark.parametrize("head", [b"short", b"\2" + bytes(records.HEAD.size)], ids=["short", "newer"])
+@pytest.mark.parametrize("head", [b"short", b"\3" + bytes(records.HEAD.size)], ids=["short", "newer"])
 def test_an_unreadable_store_is_not_restored(tmp_path, monkeypatch, capsys, head):
     file = backup_with_a_store(tmp_path / "backup", head)
     monkeypatch.chdir(tmp_path)

@@ -25,7 +25,7 @@ UNREAD_TIMEOUT: Final = 30.0
 """A client is disconnected if it reads nothing for this many seconds while its answers wait."""
 LAG_BYTES_MAX: Final = 256 * 1024 * 1024
 """It is also disconnected if this much was written since its oldest answer, which keeps old values alive."""
-ANSWER_BYTES_MAX: Final = 2 * STORE_BYTES_MAX
+ANSWER_BYTES_MAX: Final = STORE_BYTES_MAX
 """The keys and values in one answer. Only a transaction that reads the same keys repeatedly can have more."""
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import deque
-from itertools import groupby
 from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
@@ -149,9 +148,8 @@ class Clients:
         if store.cluster != header.cluster or not history.compacted - 1 <= header.revision <= store.revision:
             self.end_watches(Error.NO_QUORUM)
             return
-        missed = reversed(list(history.newest_since(header.revision + 1)))
-        for revision, events in groupby(missed, lambda event: event.entry.mod_revision):
-            outcome = Outcome(kv.Done(), list(events))
+        for revision, events in history.revisions_since(header.revision + 1):
+            outcome = Outcome(kv.Done(), events)
             self.hold(Uncommitted(position, header._replace(revision=revision), outcome, None, 0))
 
     def end_watches(self, error: Error) -> None:

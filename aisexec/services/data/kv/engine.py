@@ -4,7 +4,8 @@ Every call takes its place in the total order of the ring, and is answered once 
 committed. A read is delivered safe, so all members were still in the ring after the call had arrived. The
 store serves only while durable state may change, and has no rule of its own for partitions.
 
-    store, history, transactions    the data, and the operations on it
+    store, sorted_keys, history     the data
+    transactions, bulk_events       the operations on it
     long_requests, validation       joins the parts of a request, and checks it
     replica, lease_timers           applies calls in order
     sender, work                    multicasts calls, within a budget
@@ -28,7 +29,7 @@ from aisexec.services.data.kv import messages, records
 from aisexec.services.data.kv.calls import Call
 from aisexec.services.data.kv.clients import Clients, Uncommitted
 from aisexec.services.data.kv.long_requests import LongRequests
-from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, SERIAL, SERVICE, Function
+from aisexec.services.data.kv.messages import EXPIRE, HAVE, HEAD, REVISION, SERIAL, SERVICE, Function
 from aisexec.services.data.kv.replica import Outcome, Replica
 from aisexec.services.data.kv.sender import Sender
 from aisexec.services.data.kv.store import Stamp
@@ -142,13 +143,14 @@ class KeyValue(KeyValueSocket):
         """The serial number and the bytes of each member's BEGINNING, until its next call or ring."""
         self._sources = frozenset[int]()
         self._haves: dict[int, Have] = {}
+        self._revisions: dict[int, int | None] = {}
         self._source = 0
         """The node that sends its store in a transfer."""
         self._receiver: Receiver | None = None
         durable.join(self)
 
     def _new_outbox(self) -> Outbox:
-        return Outbox(self.context, 1, HEAD.size + HAVE.size)  # it only ever holds HAVE
+        return Outbox(self.context, 1, HEAD.size + HAVE.size + REVISION.size)  # it only ever holds HAVE
 
     @property
     def _nodes(self) -> frozenset[int]:
@@ -224,7 +226,8 @@ class KeyValue(KeyValueSocket):
         try:
             if function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
-                self._on_have(sender, Have(Stamp(*stamp), compacted))
+                revision = reader.fields(REVISION)[0] if reader.at < size else None
+                self._on_have(sender, Have(Stamp(*stamp), compacted), revision)
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
             elif function is Function.BEGINNING:
@@ -302,11 +305,11 @@ class KeyValue(KeyValueSocket):
             self._clients.calls.on_quorum_lost()
             self._clients.end_watches(Error.NO_QUORUM)
 
-    def _on_have(self, sender: int, have: Have) -> None:
+    def _on_have(self, sender: int, have: Have, revision: int | None) -> None:
         if self._phase is not Phase.COMPARING or sender not in self._nodes:
             return
         haves = self._haves
-        haves[sender] = have
+        haves[sender], self._revisions[sender] = have, revision
         if haves.keys() != self._nodes:
             return
         if len(set(haves.values())) == 1:
@@ -314,10 +317,15 @@ class KeyValue(KeyValueSocket):
             return
         self._phase, self._source = Phase.TRANSFERRING, choose_sender(haves, self._sources)
         if haves[self.context.nodeid] != haves[self._source]:
-            self._receiver = Receiver()
+            self._receiver = Receiver(self.replica.store)
         elif self.context.nodeid == self._source:
-            parts = parts_of(self.replica.store)
+            receivers = [nodeid for nodeid in haves if haves[nodeid] != haves[self._source]]
+            parts = parts_of(self.replica.store, has_keys=not all(map(self._needs_only_history, receivers)))
             self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
+
+    def _needs_only_history(self, nodeid: int) -> bool:
+        revision = self._revisions[nodeid]
+        return revision is not None and self.replica.store.follows_from(self._haves[nodeid].stamp, revision)
 
     def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
         if self._phase is not Phase.TRANSFERRING or sender != self._source:
@@ -337,6 +345,7 @@ class KeyValue(KeyValueSocket):
     def _on_equal(self, *, is_replaced: bool) -> None:
         self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
         self.replica.timers.restart(self.replica.store.leases)
+        self.replica.warn_of_limits()
         self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
         if is_replaced:
             term = self._durable.view_number.ring_seq
@@ -376,7 +385,7 @@ class KeyValue(KeyValueSocket):
         elif self._phase is Phase.WAITING:
             self._phase, self._sources = Phase.COMPARING, self._durable.view_members
             store, self._outbox.closed = self.replica.store, False
-            have = HAVE.pack(*store.stamp, store.history.compacted)
+            have = HAVE.pack(*store.stamp, store.history.compacted) + REVISION.pack(store.revision)
             self._outbox.submit(messages.pack(Function.HAVE, self._ring_seq, have))
 
     def on_committed(self) -> None:

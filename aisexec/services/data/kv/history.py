@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain, takewhile
+from operator import attrgetter
 from typing import Final
 
 from aisexec_ipc.kv import HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX, Event
@@ -18,38 +21,64 @@ def size_of(event: Event) -> int:
     return len(entry.key) + len(entry.value) + (0 if previous is None else len(previous.value))
 
 
+@dataclass(slots=True)
+class _Revision:
+    number: int
+    events: Sequence[Event]
+    size: int
+    earlier: int
+    """The number of all events that were added before these."""
+
+
 class History:
     """Invariant: it has all events from the revision `compacted` on, in order."""
 
     def __init__(self) -> None:
-        self.events: deque[Event] = deque()
+        self._revisions: deque[_Revision] = deque()
         self.compacted = NEVER_COMPACTED
-        self._bytes = 0
+        self._bytes = self._added = 0
 
-    def extend(self, events: Iterable[Event]) -> None:
-        """Add events. The oldest revisions make room, but the newest one stays whatever its size."""
-        own = self.events
-        for event in events:
-            own.append(event)
-            self._bytes += size_of(event)
-        while len(own) > HISTORY_EVENTS_MAX or self._bytes > HISTORY_BYTES_MAX:
-            if own[0].entry.mod_revision == own[-1].entry.mod_revision:
-                break
-            self.compact(own[0].entry.mod_revision + 1)
+    def __len__(self) -> int:
+        return self._added - self._revisions[0].earlier if self._revisions else 0
+
+    def __iter__(self) -> Iterator[Event]:
+        return chain.from_iterable(one.events for one in self._revisions)
+
+    def extend(self, number: int, events: Sequence[Event], size: int) -> None:
+        """Add events of the revision `number`, for which `size_of` sums to `size`.
+
+        The oldest revisions make room, but the newest one stays whatever its size.
+        """
+        own = self._revisions
+        if own and own[-1].number == number:
+            assert isinstance(own[-1].events, list)  # only a transfer adds events one by one
+            own[-1].events += events
+            own[-1].size += size
+        else:
+            own.append(_Revision(number, events, size, self._added))
+        self._added += len(events)
+        self._bytes += size
+        while len(own) > 1 and (len(self) > HISTORY_EVENTS_MAX or self._bytes > HISTORY_BYTES_MAX):
+            self.compact(own[0].number + 1)
 
     def compact(self, revision: int) -> None:
         """Drop the events before a revision."""
-        events, self.compacted = self.events, revision
-        while events and events[0].entry.mod_revision < revision:
-            self._bytes -= size_of(events.popleft())
+        own, self.compacted = self._revisions, revision
+        while own and own[0].number < revision:
+            self._bytes -= own.popleft().size
 
     def count_since(self, revision: int) -> int:
         """Return the number of events from a revision on."""
-        return len(self.events) - bisect_left(self.events, revision, key=lambda one: one.entry.mod_revision)
+        own = self._revisions
+        place = bisect_left(own, revision, key=attrgetter("number"))
+        return self._added - own[place].earlier if place < len(own) else 0
 
-    def newest_since(self, revision: int) -> Iterator[Event]:
-        """Yield the events from a revision on, the newest first."""
-        for event in reversed(self.events):
-            if event.entry.mod_revision < revision:
-                return
-            yield event
+    def revisions_since(self, revision: int) -> list[tuple[int, Sequence[Event]]]:
+        """Return each revision from this one on, with its events."""
+        newer = takewhile(lambda one: one.number >= revision, reversed(self._revisions))
+        return [(one.number, one.events) for one in newer][::-1]
+
+    def since(self, revision: int) -> Sequence[Event]:
+        """Return the events from a revision on. They are few, or else those of a single revision."""
+        found = [events for _, events in self.revisions_since(revision)]
+        return found[0] if len(found) == 1 else list(chain.from_iterable(found))

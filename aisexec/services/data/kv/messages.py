@@ -36,6 +36,8 @@ EXPIRE: Final = struct.Struct("<qQ")
 """A lease, and the number of the renewal that has run out."""
 HAVE: Final = struct.Struct("<QQQq")
 """The stamp of the sender's store, and the revision at which its history begins."""
+REVISION: Final = struct.Struct("<q")
+"""The revision of that store, which follows HAVE. Release 1.4.0 neither sends nor reads it."""
 
 
 def pack(function: Function, ring_seq: int, *body: bytes) -> list[bytes]:

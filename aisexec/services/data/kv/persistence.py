@@ -1,35 +1,55 @@
-"""Keeps the journal equal to the key-value store. The history and the renewals of leases are not stored."""
+"""Keeps the journal equal to the key-value store. The history and the renewals of leases are not stored.
+
+A revision that deletes many keys is committed as one tombstone. The entries of those keys then leave the
+journal over many turns of the loop, and the tombstone follows them.
+"""
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import compress, filterfalse, islice
+from operator import is_not
 from typing import Final
 
+from aisexec.services.base.service import Context
 from aisexec.services.data.kv import records
-from aisexec.services.data.kv.records import HEAD_KEY, KEY_PREFIX, LEASE, LEASE_PREFIX
-from aisexec.services.data.kv.store import Lease, Store
+from aisexec.services.data.kv.bulk_events import BulkEvents
+from aisexec.services.data.kv.records import HEAD_KEY, KEY_PREFIX, LEASE, LEASE_PREFIX, TOMBSTONE_PREFIX
+from aisexec.services.data.kv.sorted_keys import SortedKeys
+from aisexec.services.data.kv.store import Lease, Selection, Store
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import IncompleteError
-from aisexec_ipc.kv import Entry
+from aisexec_ipc.kv import Entry, Event
 from aisexec_ipc.kv_codec import Reader, pack_entry
 from aisexec_ipc.layout import Buffer
 
 COMPARED_AT_ONCE: Final = 256
 """The keys that `compare` handles between two checks of the disk's backlog."""
+WRITTEN_AT_ONCE: Final = 1000
+"""The deleted keys that leave the journal in one turn."""
+SWEEP_PAUSE: Final = 0.005
+"""The seconds between two such turns."""
+SWEEP_BACKLOG_BYTES: Final = 128 * 1024
+"""No deleted key leaves the journal while this much waits for the disk."""
 
 
 class Persistence:
     """The store, and what the journal has of it."""
 
-    def __init__(self, durable: Durable) -> None:
+    def __init__(self, context: Context, durable: Durable) -> None:
+        self._context = context
         self._durable = durable
         self.store = Store()
         self._entries: dict[bytes, Entry] = {}
         self._others: dict[bytes, bytes] = {}
-        """The head and the leases as the journal has them, by journal key."""
+        """The head, the leases and the tombstones as the journal has them, by journal key."""
         self._may_differ = False
         """True if the store has changed in a way that the journal has not been told."""
+        self._tombstones: deque[tuple[bytes, Iterator[Event]]] = deque()
+        """The journal key of each, and the events whose keys the journal may still have."""
+        self._is_sweeping = False
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
         """Restore the store from the journal. Raises IncompleteError if that is not possible."""
@@ -41,7 +61,9 @@ class Persistence:
             raise IncompleteError(f"a readable key-value store ({error})") from None
         store.history.compact(store.revision + 1)
         self.store, self._entries = store, dict(store.entries)
-        self._others = {key: bytes(value) for key, value in entries.items() if not key.startswith(KEY_PREFIX)}
+        # The writer deletes what `value_of` does not know, in one commit: tombstones and their keys.
+        kept = HEAD_KEY, LEASE_PREFIX
+        self._others = {key: bytes(value) for key, value in entries.items() if key.startswith(kept)}
 
     def replace(self, store: Store) -> None:
         """Adopt another node's store. The journal follows in `compare`."""
@@ -54,33 +76,65 @@ class Persistence:
         entry = self._entries.get(key[len(KEY_PREFIX) :])
         return None if entry is None else pack_entry(entry)
 
-    def write(self, keys: Iterable[bytes], leases: Iterable[int]) -> None:
-        """Write the keys and leases that a call has changed. The head follows at the end of the batch."""
+    def write(self, events: Sequence[Event], selections: Sequence[Selection], leases: Iterable[int]) -> None:
+        """Write what a call has changed. The head follows at the end of the batch."""
         if self._durable.journal is None:
             self._may_differ = True
             return
         for lease in leases:
             self._write_lease(lease)
-        for key in keys:
-            self._write_key(key)
+        if isinstance(events, BulkEvents):
+            key = records.tombstone_key(self.store.revision)
+            self._write_other(key, records.pack_tombstone(self.store.revision, selections))
+            self._tombstones.append((key, iter(events)))
+            self._sweep_later()
+            events = [one for one in events.parts if isinstance(one, Event)]
+        for event in events:
+            self._write_key(event.entry.key)
+
+    def _sweep_later(self) -> None:
+        if self._tombstones and not self._is_sweeping:
+            self._is_sweeping = True
+            self._context.call_later(SWEEP_PAUSE, self._sweep)
+
+    def _sweep(self) -> None:
+        self._is_sweeping, journal = False, self._durable.journal
+        if journal is None or not self._tombstones:
+            return  # `compare` continues
+        if journal.bytes_waiting < SWEEP_BACKLOG_BYTES:
+            events = list(islice(self._tombstones[0][1], WRITTEN_AT_ONCE))
+            for event in events:
+                self._write_key(event.entry.key)
+            if len(events) < WRITTEN_AT_ONCE:
+                self._write_other(self._tombstones.popleft()[0], None)
+                self.write_head()
+            journal.flush()
+        self._sweep_later()
 
     def write_head(self) -> None:
         """Write the head. A store that has never been used has none."""
-        self._write_other(HEAD_KEY, records.pack_head(self.store) if self.store.stamp.calls else None)
+        version = records.FORMAT_WITH_TOMBSTONES if self._tombstones else records.FORMAT
+        head = records.pack_head(self.store, version) if self.store.stamp.calls else None
+        self._write_other(HEAD_KEY, head)
 
     def compare(self) -> Iterator[None]:
         """Write everything that differs. Calls may change the store between the steps."""
         if self._may_differ:
+            while self._tombstones:  # the new store may lack their revisions
+                self._write_other(self._tombstones.pop()[0], None)
             stored = {LEASE.unpack(value)[0] for key, value in self._others.items() if key != HEAD_KEY}
             for lease in sorted(stored | self.store.leases.keys()):
                 self._write_lease(lease)
-            gone = [key for key in self._entries if key not in self.store.entries]
-            for number, key in enumerate(gone + self.store.keys, 1):
+            old, new = self._entries, self.store.entries
+            gone = filterfalse(new.__contains__, old)
+            changed = compress(new, map(is_not, new.values(), map(old.get, new)))
+            for number, key in enumerate([*gone, *changed], 1):
                 self._write_key(key)
                 if number % COMPARED_AT_ONCE == 0:
                     yield
             self._may_differ = False
         self.write_head()
+        self._sweep_later()
 
     def _write_key(self, key: bytes) -> None:
         journal, entry = self._durable.journal, self.store.entries.get(key)
@@ -115,6 +169,24 @@ def load_store(entries: Mapping[bytes, Buffer]) -> Store:
     store = records.empty_store(bytes(entries[HEAD_KEY]))
     leases = (LEASE.unpack(value) for key, value in entries.items() if key.startswith(LEASE_PREFIX))
     store.leases = {lease: Lease(ttl) for lease, ttl in leases}
-    for key in sorted(key for key in entries if key.startswith(KEY_PREFIX)):
-        store.append(Reader(bytes(entries[key])).entry())
+    stored = (Reader(bytes(entries[key])).entry() for key in sorted(entries) if key.startswith(KEY_PREFIX))
+    found = {entry.key: entry for entry in stored}
+    tombstones = [bytes(value) for key, value in entries.items() if key.startswith(TOMBSTONE_PREFIX)]
+    if tombstones:
+        _drop_deleted(found, tombstones)
+    for entry in found.values():
+        store.append(entry)
     return store
+
+
+def _drop_deleted(entries: dict[bytes, Entry], tombstones: Iterable[bytes]) -> None:
+    keys = SortedKeys(entries)
+    for tombstone in tombstones:
+        for revision, (first, end, lease) in records.unpack_tombstone(tombstone):
+            if lease:
+                selected = [key for key, entry in entries.items() if entry.lease == lease]
+            else:
+                selected = keys.read(first, end)
+            for key in selected:
+                if key in entries and entries[key].mod_revision < revision:
+                    del entries[key]

@@ -7,12 +7,14 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Context
+from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
-from aisexec.services.data.kv.store import Lease, Stamp, Store
-from aisexec.services.data.kv.transactions import Transaction
+from aisexec.services.data.kv.store import Lease, Selection, Store
+from aisexec.services.data.kv.transactions import LIMITS, LIMITS_OF_140, Limits, Transaction
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.view_change import EPOCH_RINGS
+from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Event, Failure, RefusedError, Request, Result
 
@@ -32,8 +34,9 @@ class Replica:
     """The store with its journal entries and its lease timers."""
 
     def __init__(self, context: Context, durable: Durable, on_lease_due: Callable[[int, int], None]) -> None:
+        self._context = context
         self._durable = durable
-        self.persistence = Persistence(durable)
+        self.persistence = Persistence(context, durable)
         self.timers = LeaseTimers(context, on_lease_due)
         self.coordinator = 0
 
@@ -41,6 +44,21 @@ class Replica:
     def store(self) -> Store:
         """The current store. A transfer replaces the object."""
         return self.persistence.store
+
+    @property
+    def _limits(self) -> Limits:
+        return LIMITS_OF_140 if self._context.previous_release else LIMITS
+
+    def warn_of_limits(self) -> None:
+        """Say why writes fail, if a node of release 1.4.0 has joined a store that is too large for it."""
+        store, limits = self.store, self._limits
+        if len(store.entries) > limits.keys or store.size > limits.size:
+            nodes = ", ".join(map(str, sorted(self._context.previous_release)))
+            self._context.log(
+                LOG_WARNING,
+                f"The key-value store refuses writes: it exceeds the {limits.keys} keys or {limits.size}"
+                f" bytes that release 1.4.0 allows. Upgrade or stop the nodes that run it: {nodes}",
+            )
 
     def prepare(self) -> Outcome | None:
         """Make the change, if any, that has to precede the next call."""
@@ -68,12 +86,13 @@ class Replica:
         except RefusedError as refusal:
             result = self._failure(refusal.error)
         is_skip = isinstance(request, kv.Advance) and not isinstance(result, Failure)
-        return self._finish(tuple.__new__(Outcome, (result, self.store.commit(), is_skip)), leases)
+        selections = self.store.selections
+        outcome = tuple.__new__(Outcome, (result, self.store.commit(), is_skip))
+        return self._finish(outcome, leases, selections)
 
-    def _finish(self, outcome: Outcome, leases: Sequence[int]) -> Outcome:
-        store = self.store
-        store.stamp = tuple.__new__(Stamp, (*self._durable.view_number, store.stamp.calls + 1))
-        self.persistence.write([event.entry.key for event in outcome.events], leases)
+    def _finish(self, outcome: Outcome, leases: Sequence[int], deleted: Sequence[Selection] = ()) -> Outcome:
+        self.store.count_call(self._durable.view_number)
+        self.persistence.write(outcome.events, deleted, leases)
         self._durable.changed()
         return outcome
 
@@ -81,7 +100,7 @@ class Replica:
         store = self.store
         match request:
             case kv.Put() | kv.Txn() | kv.Delete():
-                return Transaction(store, has_client=has_client).run(request)
+                return Transaction(store, self._limits, has_client=has_client).run(request)
             case kv.Grant():
                 granted = self._grant(request)
                 leases.append(granted.lease)
@@ -140,9 +159,8 @@ class Replica:
             case kv.Watch(key, end, revision):
                 if 0 < revision < store.history.compacted:
                     return Outcome(self._failure(Error.COMPACTED))
-                events = store.history.newest_since(revision) if revision > 0 else ()
-                missed = [one for one in events if kv.is_in_range(one.entry.key, key, end)]
-                return Outcome(kv.Done(), missed[::-1])
+                missed = store.history.since(revision) if revision > 0 else ()
+                return Outcome(kv.Done(), within(missed, key, end))
             case kv.TimeToLive(lease, wants_keys):
                 if lease not in store.leases:
                     return Outcome(kv.Lease(lease, -1))

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
 
-from aisexec.services.data.kv.history import History
-from aisexec_ipc.kv import TO_THE_END, Entry, Event, is_in_range
+from aisexec.services.data.kv.bulk_events import BulkEvents, Deletions, within
+from aisexec.services.data.kv.history import History, size_of
+from aisexec.services.data.kv.sorted_keys import SortedKeys
+from aisexec_ipc.kv import TO_THE_END, Entry, Event
 
-SINGLE_DELETIONS_MAX: Final = 200
-"""For more keys than these, building the sorted list again is quicker than deleting each from it."""
+SINGLE_DELETIONS_SHARE: Final = 32
+"""If more than one in this many keys ends with a lease, a pass over all keys is quicker than finding each."""
+BUILT_EVENTS_MAX: Final = 100
+"""An operation that deletes more keys than these leaves their events to `BulkEvents`."""
+PAST_VIEWS_MAX: Final = 64
+
+_VALUE, _MODIFIED, _LEASE = (itemgetter(Entry._fields.index(n)) for n in ("value", "mod_revision", "lease"))
 
 
 class Stamp(NamedTuple):
@@ -22,6 +29,14 @@ class Stamp(NamedTuple):
     """With `ring_seq`, the number of the durable view in which the last writing call was applied."""
     calls: int = 0
     """The number of writing calls so far."""
+
+
+class Selection(NamedTuple):
+    """What one operation has deleted: a range, or else the keys of a lease."""
+
+    key: bytes = b""
+    end: bytes = b""
+    lease: int = 0
 
 
 @dataclass(slots=True)
@@ -38,15 +53,21 @@ class Store:
     def __init__(self) -> None:
         self.cluster = 0
         self.stamp = Stamp()
+        self._past: dict[tuple[int, int], int] = {}
+        """The number of calls at the end of each recent view that has led to this store."""
         self.revision = 1
         self.entries: dict[bytes, Entry] = {}
-        self.keys: list[bytes] = []
+        self.keys = SortedKeys()
         self.leases: dict[int, Lease] = {}
         self.history = History()
         self.size = 0
         """The bytes of all keys and values."""
-        self._events: list[Event] = []
-        """The changes of the revision that has not ended yet."""
+        self._events: list[Any] = []
+        """The changes of the revision that has not ended yet, each an `Event` or `Deletions`."""
+        self._event_bytes = 0
+        self._has_intermediate_entries = False
+        self.selections: list[Selection] = []
+        """The deletions among those changes."""
 
     @property
     def current_revision(self) -> int:
@@ -58,32 +79,38 @@ class Store:
         """True if a watch could not begin at the newest revision, because a restart has lost the history."""
         return self.history.compacted > self.revision
 
-    # Reading.
+    def count_call(self, view: tuple[int, int]) -> None:
+        """Advance the stamp for a writing call."""
+        ring_seq, time, calls = self.stamp
+        if (ring_seq, time) != view and calls:
+            self._past[ring_seq, time] = calls
+            if len(self._past) > PAST_VIEWS_MAX:
+                del self._past[next(iter(self._past))]
+        self.stamp = tuple.__new__(Stamp, (*view, calls + 1))
 
-    def _bounds(self, key: bytes, end: bytes) -> tuple[int, int]:
-        first = bisect_left(self.keys, key)
-        if not end:
-            return first, first + (key in self.entries)
-        return first, len(self.keys) if end == TO_THE_END else max(first, bisect_left(self.keys, end))
+    def follows_from(self, stamp: Stamp, revision: int) -> bool:
+        """Return True if the history leads to this store from the one with that stamp and revision."""
+        view = stamp.ring_seq, stamp.time
+        last = self.stamp.calls if view == self.stamp[:2] else self._past.get(view, 0)
+        return 0 < stamp.calls <= last and self.history.compacted - 1 <= revision <= self.revision
+
+    # Reading.
 
     def count(self, key: bytes, end: bytes) -> int:
         """Return the number of keys in a range."""
-        first, last = self._bounds(key, end)
-        return last - first
+        return self.keys.count(key, end) if end else int(key in self.entries)
 
     def read(self, key: bytes, end: bytes, limit: int = 0) -> list[Entry]:
         """Return the first `limit` entries of a range, or all of them."""
         if not end:
             return [self.entries[key]] if key in self.entries else []
-        first, last = self._bounds(key, end)
-        keys = self.keys[first : min(last, first + limit) if limit > 0 else last]
-        return list(map(self.entries.__getitem__, keys))
+        return list(map(self.entries.__getitem__, self.keys.read(key, end, limit)))
 
     def read_at(self, key: bytes, end: bytes, revision: int, limit: int = 0) -> tuple[int, list[Entry]]:
         """Return `count` and `read` for an earlier revision."""
         assert self.history.compacted <= revision <= self.revision
-        since = *reversed(self._events), *self.history.newest_since(revision + 1)
-        before = {one.entry.key: one.previous for one in since if is_in_range(one.entry.key, key, end)}
+        since = BulkEvents(self._events), self.history.since(revision + 1)
+        before = {one.entry.key: one.previous for some in since for one in reversed(within(some, key, end))}
         old = [entry for entry in before.values() if entry is not None]
         total = self.count(key, end) - len(before.keys() & self.entries.keys()) + len(old)
         entries = self.read(key, end, limit + len(before) if limit > 0 else 0)
@@ -97,60 +124,79 @@ class Store:
         """Write a key. Its lease, if any, must exist."""
         previous, revision = self.entries.get(key), self.revision + 1
         if previous is None:
-            insort(self.keys, key)
+            self.keys.add(key)
             entry = tuple.__new__(Entry, (key, value, revision, revision, 1, lease))
         else:
             self._uncount(previous)
             key, _, created, _, version, _ = previous
             entry = tuple.__new__(Entry, (key, value, created, revision, version + 1, lease))
         self._count(entry)
-        self._events.append(tuple.__new__(Event, (entry, previous)))
+        event = tuple.__new__(Event, (entry, previous))
+        self._events.append(event)
+        self._event_bytes += size_of(event)
 
     def delete(self, key: bytes, end: bytes) -> list[Entry]:
         """Delete a range, and return what it had."""
-        first, last = self._bounds(key, end)
-        deleted = [self._remove(one) for one in self.keys[first:last]]
-        del self.keys[first:last]
-        return deleted
+        return self._remove(self.keys.take(key, end), Selection(key, end))
 
     def revoke(self, lease: int) -> None:
         """Delete a lease and its keys."""
-        keys = sorted(self.leases[lease].keys)
-        if len(keys) <= SINGLE_DELETIONS_MAX:
-            for key in keys:
-                self.delete(key, b"")
+        own = self.leases.pop(lease).keys
+        if len(own) * SINGLE_DELETIONS_SHARE <= len(self.keys):
+            self._remove(map(self.keys.remove, sorted(own)), Selection(lease=lease))
         else:
-            for key in keys:
-                self._remove(key)
-            self.keys = list(filter(self.entries.__contains__, self.keys))
-        del self.leases[lease]
+            self._remove(self.keys.take(b"", TO_THE_END, own), Selection(lease=lease))
 
-    def _remove(self, key: bytes) -> Entry:
-        previous = self.entries.pop(key)
-        self._uncount(previous)
-        deletion = tuple.__new__(Entry, (key, b"", 0, self.revision + 1, 0, 0))
-        self._events.append(tuple.__new__(Event, (deletion, previous)))
-        return previous
+    def _remove(self, chunks: Iterable[list[bytes]], selection: Selection) -> list[Entry]:
+        """The token waits for this, and it may get all keys. Each chunk is finished while it is in the cache.
+        """
+        keys: list[bytes] = []
+        deleted: list[Entry] = []
+        size = 0
+        for chunk in chunks:
+            entries = list(map(self.entries.pop, chunk))
+            size += sum(map(len, chunk)) + sum(map(len, map(_VALUE, entries)))
+            if not selection.lease:
+                for entry in filter(_LEASE, entries):
+                    self.leases[entry.lease].keys.discard(entry.key)
+            keys += chunk
+            deleted += entries
+        if not keys:
+            return deleted
+        if self._events and self.revision + 1 in map(_MODIFIED, deleted):
+            self._has_intermediate_entries = True
+        deletions = Deletions(self.revision + 1, keys, deleted)
+        self._events += [deletions] if len(keys) > BUILT_EVENTS_MAX else deletions.events()
+        self.size -= size
+        self._event_bytes += size
+        self.selections.append(selection)
+        return deleted
 
     def _count(self, entry: Entry) -> None:
         self.entries[entry.key] = entry
         self.size += len(entry.key) + len(entry.value)
-        if entry.lease:
+        if entry.lease and entry.lease in self.leases:
             self.leases[entry.lease].keys.add(entry.key)
 
     def _uncount(self, entry: Entry) -> None:
         self.size -= len(entry.key) + len(entry.value)
-        if entry.lease:
+        if entry.lease and entry.lease in self.leases:
             self.leases[entry.lease].keys.discard(entry.key)
 
     def commit(self) -> Sequence[Event]:
         """End the revision if anything has changed, and return its events."""
+        events: Sequence[Event]
         events, self._events = self._events, []
         if events:
             self.revision += 1
-            if len(events) > 1:
+            if self.selections and Deletions in map(type, events):
+                events = BulkEvents(list(events))
+            if self._has_intermediate_entries:
+                events = list(events)
                 _hide_intermediate_entries(events)
-            self.history.extend(events)
+                self._event_bytes = sum(map(size_of, events))
+            self.history.extend(self.revision, events, self._event_bytes)
+            self._event_bytes, self.selections, self._has_intermediate_entries = 0, [], False
         return events
 
     def skip_to(self, revision: int) -> None:
@@ -160,11 +206,27 @@ class Store:
         self.history.compact(revision)
 
     def append(self, entry: Entry) -> None:
-        """Add a stored or transferred entry. Raises ValueError if it is out of order or lacks its lease."""
-        if (self.keys and entry.key <= self.keys[-1]) or (entry.lease and entry.lease not in self.leases):
-            raise ValueError("a key is out of order, or has an unknown lease")
-        self.keys.append(entry.key)
+        """Add a stored or transferred entry. Raises ValueError if it is repeated or lacks its lease."""
+        if entry.key in self.entries or (entry.lease and entry.lease not in self.leases):
+            raise ValueError("a key is repeated, or has an unknown lease")
+        self.keys.add(entry.key)
         self._count(entry)
+
+    def copy_keys(self, other: Store) -> None:
+        """Begin with the keys of an earlier store. This one has its leases, and `replay` does the rest."""
+        self.entries, self.keys, self.size = dict(other.entries), SortedKeys(other.keys), other.size
+        for lease in self.leases.keys() & other.leases.keys():
+            self.leases[lease].keys = set(other.leases[lease].keys)
+
+    def replay(self, event: Event) -> None:
+        """Repeat another node's change. Its lease may be unknown, if a later event changes the key again."""
+        key = event.entry.key
+        if (previous := self.entries.pop(key, None)) is not None:
+            self._uncount(previous)
+            self.keys.remove(key)
+        if not event.is_deletion:
+            self.keys.add(key)
+            self._count(event.entry)
 
 
 def _hide_intermediate_entries(events: list[Event]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import operator
 from collections.abc import Iterator
 from itertools import repeat
@@ -25,6 +26,21 @@ EVENT_WORK: Final = 4
 """Looking at an event of the history takes as long as reading this many keys."""
 
 
+class Limits(NamedTuple):
+    """The limits that decide whether a call is refused. All members have to apply the same ones."""
+
+    keys: int
+    size: int
+    keys_per_call: int
+    deletions: float
+    """The keys that one call deletes, and the keys of one lease."""
+
+
+LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, math.inf)
+LIMITS_OF_140: Final = Limits(250_000, 64 * 1024 * 1024, 500_000, 10_000)
+"""These hold while a member runs release 1.4.0."""
+
+
 class Chosen(NamedTuple):
     """The branch that the comparisons of a transaction have selected."""
 
@@ -38,10 +54,11 @@ Step = kv.Range | kv.Put | kv.Delete | Chosen
 class Transaction:
     """One call. Only the node of its client, which `has_client`, collects the keys that it reads."""
 
-    def __init__(self, store: Store, *, has_client: bool) -> None:
+    def __init__(self, store: Store, limits: Limits = LIMITS, *, has_client: bool) -> None:
         self._store = store
+        self._limits = limits
         self._has_client = has_client
-        self._keys_left = kv.KEYS_PER_CALL_MAX
+        self._keys_left = limits.keys_per_call
 
     def run(self, operation: Operation) -> Found | Branch:
         """Carry out a validated operation, or raise RefusedError. The caller commits the revision."""
@@ -55,7 +72,7 @@ class Transaction:
         puts = [one for one in steps if isinstance(one, kv.Put)]
         self._check_puts(puts)
         deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
-        if deletions > kv.DELETIONS_MAX:
+        if deletions > self._limits.deletions:
             raise RefusedError(Error.TOO_MANY_OPERATIONS)
         for one in steps:
             if isinstance(one, kv.Range):
@@ -95,13 +112,13 @@ class Transaction:
                 raise RefusedError(Error.LEASE_NOT_FOUND)
             if put.lease and put.key not in store.leases[put.lease].keys:
                 attached[put.lease] = attached.get(put.lease, len(store.leases[put.lease].keys)) + 1
-                if attached[put.lease] > kv.DELETIONS_MAX:
+                if attached[put.lease] > self._limits.deletions:
                     raise RefusedError(Error.NO_SPACE)
             if previous is None:
                 keys, size = keys + 1, size + len(put.key) + len(put.value)
             elif not put.keeps_value:
                 size += len(put.value) - len(previous.value)
-        if len(store.keys) + keys > kv.KEYS_MAX or store.size + size > kv.STORE_BYTES_MAX:
+        if len(store.entries) + keys > self._limits.keys or store.size + size > self._limits.size:
             raise RefusedError(Error.NO_SPACE)
 
     def _check_range(self, read: kv.Range, own_events: int) -> None:

@@ -2,6 +2,7 @@
 
 There is no merge. Durable state names the nodes that have every committed change, and the newest of their
 stores replaces all that differ from it. The store is paused meanwhile, and other services are not.
+Nodes that have only missed the end of its history get that history, and keep their other keys.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Iterator, Set
 from typing import Final, NamedTuple
 
 from aisexec.services.data.kv import records
+from aisexec.services.data.kv.history import size_of
 from aisexec.services.data.kv.records import LEASE
 from aisexec.services.data.kv.store import Lease, Stamp, Store
 from aisexec_ipc.kv_codec import Reader, pack_entry, pack_event
@@ -34,18 +36,21 @@ def choose_sender(haves: dict[int, Have], sources: Set[int]) -> int:
     return max(sources, key=lambda nodeid: (haves[nodeid].stamp, -haves[nodeid].compacted, -nodeid))
 
 
-def _records(store: Store) -> Iterator[tuple[bytes, bytes]]:
+def _records(store: Store, has_keys: bool) -> Iterator[tuple[bytes, bytes]]:
     yield b"h", records.pack_head(store)
     yield b"c", _COMPACTED.pack(store.history.compacted)
     yield from ((b"l", LEASE.pack(number, lease.ttl)) for number, lease in store.leases.items())
-    yield from ((b"k", pack_entry(store.entries[key])) for key in store.keys)
-    yield from ((b"e", pack_event(event)) for event in store.history.events)
+    if has_keys:
+        yield from ((b"k", pack_entry(store.entries[key])) for key in store.keys)
+    else:
+        yield b"o", b""
+    yield from ((b"e", pack_event(event)) for event in store.history)
 
 
-def parts_of(store: Store) -> Iterator[bytes]:
+def parts_of(store: Store, *, has_keys: bool = True) -> Iterator[bytes]:
     """Yield the bodies of the PART messages. The store must not change until the last has been taken."""
     unsent = bytearray()
-    for kind, data in _records(store):
+    for kind, data in _records(store, has_keys):
         unsent += _RECORD.pack(kind, len(data)) + data
         while len(unsent) > PART_BYTES:
             yield b"\0" + unsent[:PART_BYTES]
@@ -56,8 +61,10 @@ def parts_of(store: Store) -> Iterator[bytes]:
 class Receiver:
     """Builds a store from parts, beside the node's own, which stays if the ring breaks."""
 
-    def __init__(self) -> None:
+    def __init__(self, own: Store) -> None:
         self.store = Store()
+        self._own = own
+        self._keeps_own_keys = False
         self._unread = bytearray()
 
     def feed(self, data: bytes) -> None:
@@ -75,9 +82,17 @@ class Receiver:
 
     def _add(self, kind: bytes, data: bytes) -> None:
         if kind == b"k":
-            self.store.append(Reader(data).entry())
+            entry = Reader(data).entry()
+            own = self._own.entries.get(entry.key)
+            self.store.append(own if own == entry else entry)  # the two stores share what is equal
+        elif kind == b"o":
+            self._keeps_own_keys = True
+            self.store.copy_keys(self._own)
         elif kind == b"e":
-            self.store.history.extend([Reader(data).event()])
+            event = Reader(data).event()
+            self.store.history.extend(event.entry.mod_revision, [event], size_of(event))
+            if self._keeps_own_keys and event.entry.mod_revision > self._own.revision:
+                self.store.replay(event)
         elif kind == b"l":
             lease, ttl = LEASE.unpack(data)
             self.store.leases[lease] = Lease(ttl)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
+from aisexec.services.data.kv.bulk_events import BulkEvents, within
 from aisexec.services.data.kv.history import size_of
 from aisexec_ipc.kv import TO_THE_END, Changes, Event, Failure, Result, Watch
 
@@ -45,6 +46,9 @@ class Watches:
             self._of_ranges.setdefault((watch.key, watch.end), {})[caller] = None
         else:
             self._of_keys.setdefault(watch.key, {})[caller] = None
+        if isinstance(missed, BulkEvents):
+            self._tell_bulk([caller], missed, revision)
+            return
         for batch in _batches(missed):
             self._tell([caller], _versions(batch), range(len(batch)), revision)
 
@@ -75,6 +79,12 @@ class Watches:
         """Send the events of one revision."""
         if not self._watches:
             return
+        if isinstance(events, BulkEvents):
+            for key, callers in self._of_keys.items():
+                self._tell_bulk(callers, within(events, key, b""), revision)
+            for (key, end), callers in self._of_ranges.items():
+                self._tell_bulk(callers, within(events, key, end), revision)
+            return
         versions = _versions(events)
         found: dict[Caller, list[int]] = {}
         for place, event in enumerate(events):
@@ -84,7 +94,7 @@ class Watches:
             self._tell([caller], versions, places, revision)
         if not self._of_ranges:
             return
-        # One revision may have all keys of the store, so a range must not look at each event.
+        # One revision may have thousands of keys, so a range must not look at each event.
         order = sorted(range(len(events)), key=lambda place: events[place].entry.key)
         keys = [events[place].entry.key for place in order]
         for (key, end), callers in self._of_ranges.items():
@@ -92,6 +102,14 @@ class Watches:
                 places = order[bisect_left(keys, key) : None if end == TO_THE_END else bisect_left(keys, end)]
                 if places:
                     self._tell(callers, versions, sorted(places), revision)
+
+    def _tell_bulk(self, to: Iterable[Caller], events: Sequence[Event], revision: int) -> None:
+        assert isinstance(events, BulkEvents)
+        if events:
+            versions = Changes(events.without_previous()), Changes(events)
+            for caller in to:
+                if revision >= self._watches[caller].revision:
+                    self._answer(caller, versions[self._watches[caller].wants_previous])
 
     def _tell(self, to: Iterable[Caller], versions: Versions, places: Sequence[int], revision: int) -> None:
         """Send the events at these places. Watches that want the same version share one answer."""

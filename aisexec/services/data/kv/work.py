@@ -27,7 +27,7 @@ def work_of(store: Store, request: kv.Request) -> int:
         case kv.Range():
             more = work_of_read(store, request)
         case kv.Delete(key, end):
-            more = CHANGE_WORK * min(store.count(key, end), kv.DELETIONS_MAX)
+            more = CHANGE_WORK * store.count(key, end)
         case kv.Txn(compares, success, failure):
             more = sum(store.count(one.key, one.end) for one in compares)
             more += sum(work_of(store, one) for one in success + failure)

@@ -49,7 +49,7 @@ def _answers_early() -> Patches:
 )
 def _keys_unwritten() -> Patches:
     write = Persistence.write
-    return [(Persistence, "write", lambda self, keys, leases: write(self, (), leases))]
+    return [(Persistence, "write", lambda self, events, selections, leases: write(self, (), (), leases))]
 
 
 @MUTATIONS.add("kv-refused-but-done", "a write in doubt is reported as refused", "store linearizable")

@@ -24,6 +24,7 @@ class KvProgram(Caller):
     verbs: ClassVar[Mapping[str, str]] = {
         "work": "NODE PID COUNT DELAY: make COUNT random calls, one every DELAY",
         "put": "NODE PID KEY SIZE: write a value of SIZE bytes",
+        "delete": "NODE PID KEY END: delete the keys from KEY up to END",
         "read": "NODE PID: read all keys, the leases and the status",
         "watch": "NODE PID: watch all keys from now on",
         "lease": "NODE PID KEY TTL COUNT: write a key with a new lease, and renew that COUNT times",
@@ -63,6 +64,9 @@ class KvProgram(Caller):
 
     def want_put(self, key: str, size: str) -> None:
         self._send(kv.Put(key.encode(), self._workload.value(int(size))))
+
+    def want_delete(self, key: str, end: str) -> None:
+        self._send(kv.Delete(key.encode(), end.encode()))
 
     def want_read(self) -> None:
         for request in kv.Range(*EVERYTHING), kv.ListLeases(), kv.Status():

@@ -145,7 +145,7 @@ FORMAT_1 = {
 
 
 def test_journal_entries_of_format_1_open():
-    persistence = Persistence(Mock())
+    persistence = Persistence(Mock(), Mock())
     persistence.load(FORMAT_1)
     store = persistence.store
     assert (store.cluster, store.revision, store.stamp) == (5, 9, (12, 100, 10))
@@ -157,4 +157,4 @@ def test_journal_entries_of_format_1_open():
 @pytest.mark.parametrize("key", FORMAT_1)
 def test_damaged_journal_entry_makes_the_copy_incomplete(key):
     with pytest.raises(IncompleteError):
-        Persistence(Mock()).load({**FORMAT_1, key: FORMAT_1[key][:-1]})
+        Persistence(Mock(), Mock()).load({**FORMAT_1, key: FORMAT_1[key][:-1]})
