@@ -38,3 +38,6 @@ def describe_wait(absent: str, lost: str = "") -> tuple[str, str]:
         return " ".join(reasons), "If that data is permanently lost, run: aisctl state go-on"
     reason = f"Durable state is unavailable. {reasons[0]} Waiting cannot help."
     return reason, "To continue with the remaining state, run: aisctl state go-on"
+
+STORE_PAUSE_KEY: Final = "runtime.aisexec.store_pause"
+"""The longest pause of the key-value store after the loss of another node, in ms.  0 means unknown."""

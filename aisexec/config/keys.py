@@ -15,6 +15,7 @@ from aisexec.config.kinds import dscp, milliseconds
 from aisexec.config.load import Loaded
 from aisexec.config.model import Effective, System
 from aisexec.config.schema import keys as schema_keys
+from aisexec.config.store_pause import pause_key
 from aisexec.config.uidgid import UidGid
 from aisexec.icmap import Value, i32, is_key, text, u8, u16, u32, u64
 
@@ -49,6 +50,7 @@ def configuration_keys(loaded: Loaded, config: Effective) -> dict[str, Value]:
     keys.update(device_keys(loaded.values))
     keys.update(_admitted(loaded.admitted))
     keys.update(_derived(config, keys))
+    keys.update(pause_key(loaded.values, config))
     return {key: value for key, value in keys.items() if is_key(key)}
 
 

@@ -10,6 +10,8 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values
 from aisexec.config.types.failover_time import QNETD_WAIT, failover_times
+from aisexec.icmap import Value, u32
+from aisexec_ipc.state_keys import STORE_PAUSE_KEY
 
 RESUME_TIME: Final = 1.0
 """Seconds allowed for a new ring to synchronise and to write its view to the disks."""
@@ -63,6 +65,12 @@ def longest_pause(root: Values, config: Effective) -> Pause | None:
         return None
     seconds = failover_times(loss).released + allowed
     return Pause(seconds, f"{terms} + {RESUME_TIME:g} s to resume", seconds - saved)
+
+
+def pause_key(root: Values, config: Effective) -> dict[str, Value]:
+    """Return the cmap key from which clients learn the pause. It is 0 unless the pause has a bound."""
+    pause = longest_pause(root, config) if config.quorum.provider else None
+    return {STORE_PAUSE_KEY: u32(0 if pause is None else min(ceil(1000 * pause.seconds), 2**32 - 1))}
 
 
 def patroni_timeouts(pause: float) -> PatroniTimeouts:

@@ -22,6 +22,7 @@ from aisexec.config.model import Effective, Network, PeerName
 from aisexec.config.objections import searching_files, strictly_effective
 from aisexec.config.peer_names import known_addresses, usable_address, with_address
 from aisexec.config.resolver import IPAddress
+from aisexec.config.store_pause import pause_key
 from aisexec.config.types.options import AMF_CONF, ConfigResult, ExecutiveOptions, FileTask, Reconfiguration
 from aisexec.diagnostics.log import LogError, Logger
 from aisexec.exit_codes import ExitCode
@@ -262,7 +263,8 @@ class Reloader:
         if found.settings is None:
             self._log(LOG_ERR, "Totem's timeouts and limits were not changed.")
             return None
-        for key, value in found.keys.items():
+        pause = pause_key(self._active.loaded.values, replace(config, totem=found.settings))
+        for key, value in {**found.keys, **pause}.items():
             map.set(key, value)
         self._reconfigure_network(config.network, found.block_unlisted_ips)
         return found.settings

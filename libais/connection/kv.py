@@ -13,8 +13,9 @@ from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Req
 from libais._common.threads import cancellable
 from libais._common.timeouts import end_of
 from libais.connection.base import Opening
-from libais.connection.kv_background import Background, Dispatcher, Signal
+from libais.connection.kv_background import Background, CompactPipeline, Dispatcher, Signal
 from libais.connection.kv_leases import RENEWALS_PER_TTL, Lease
+from libais.connection.kv_pause import TtlCheck
 from libais.connection.kv_watches import Watch
 from libais.connection.session import RETRY_PAUSE, H, Link, R, Session
 from libais.errors import LibraryError, TimedOutError, TryAgainError
@@ -53,8 +54,9 @@ class KeyValue(Operations):
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._link: Link[Pipeline, Calls] = Link(session, Pipeline, Calls)
+        self._link: Link[Pipeline, Calls] = Link(session, CompactPipeline, Calls)
         self._background = Background(session)
+        self._ttls = TtlCheck(session)
 
     def _timeout(self, timeout: float | None) -> float | None:
         return self._session.timeout if timeout is None else timeout
@@ -94,9 +96,12 @@ class KeyValue(Operations):
         """Create a lease of `ttl` seconds, rounded up and at least 2.
 
         renew: renew it in the background until it is revoked or lost, or the connection is closed.
+        Such a lease causes a `libais.kv.ShortLeaseWarning` if the loss of another node can outlast it.
         """
         if not 0 < ttl <= kv.TTL_MAX:
             raise ValueError(f"the ttl is {ttl}; it must be above 0 and at most {kv.TTL_MAX} seconds")
+        if renew:
+            self._ttls.check(math.ceil(ttl))
         sent = time.monotonic()
         granted = self.call(kv.Grant(math.ceil(ttl)), timeout).result
         assert isinstance(granted, kv.Lease)

@@ -18,9 +18,12 @@ from typing import Final, Protocol
 
 from aisexec_ipc import deadline, kv
 from aisexec_ipc.kv import Answer, Request
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.ring_sizes import RingSizes
 from libais.connection.session import Link, Session
 from libais.errors import CsException
 from libais.kv._pipeline import Pipeline
+from libais.limits import KV_ANSWER_RING, KV_REQUEST_RING
 
 TICK: Final = 0.1
 """The seconds between two checks of the watches and leases."""
@@ -30,6 +33,12 @@ PROGRESS_INTERVAL: Final = 1.0
 
 Receiver = Callable[[Answer | None], None]
 """Gets the answers to a call in the reading thread, or None if the connection has ended."""
+
+
+class CompactPipeline(Pipeline):
+    """A pipeline with small rings, because each client has two.  The store sends no responses."""
+
+    _ring_sizes = RingSizes(KV_REQUEST_RING, MESSAGE_SIZE_MIN, KV_ANSWER_RING)
 
 
 class Dispatcher:
@@ -106,7 +115,7 @@ class Background:
 
     def __init__(self, session: Session) -> None:
         self.session = session
-        self.link: Link[Pipeline, Dispatcher] = Link(session, Pipeline, Dispatcher)
+        self.link: Link[Pipeline, Dispatcher] = Link(session, CompactPipeline, Dispatcher)
         self._members: dict[Member, OnProgress | None] = {}
         self._changing = threading.Lock()
         self._is_running = False

@@ -50,10 +50,17 @@ __all__ = [
     "Put",
     "Range",
     "Relation",
+    "ShortLeaseWarning",
     "Target",
     "Txn",
     "prefix_end",
 ]
+
+
+class ShortLeaseWarning(UserWarning):
+    """A lease can expire while the store pauses after the loss of another node."""
+
+
 set_public_module(__name__)
 
 

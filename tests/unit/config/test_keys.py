@@ -160,6 +160,7 @@ def test_keys_and_types_are_corosyncs(tmp_path: Path) -> None:
     for transport, more in (("udpu", ""), ("udp", UDP_ONLY)):
         keys = keys_of(tmp_path, FILE.replace("TRANSPORT", transport))
         in_force = {key: keys.pop(key) for key in list(keys) if key.startswith("runtime.config.totem.")}
+        del keys["runtime.aisexec.store_pause"]
         expected = (WRITTEN + more).replace("TRANSPORT", transport).split("\n")
         assert shown(keys) == sorted(line for line in expected if line)
         for name, number in IN_FORCE.items():
