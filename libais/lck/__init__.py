@@ -401,13 +401,10 @@ class Handle(WaitingHandle[Lost]):
         return waiters
 
     def _withdraw(self, lock: Lock) -> None:
-        """Cancel a request or release its lock.  No program could repeat this, so it never gives up."""
-        while lock.id in self._locks:
-            try:
-                self._unlock(lock.id)
-                self._discard(lock)
-            except TryAgainError:
-                self._waiter.sleep(RETRY_PAUSE_MAX)
+        """Cancel a task's request, or release the lock that it has been granted."""
+        if lock.id in self._locks:
+            self._unlock_eventually(lock.id)
+            self._discard(lock)
 
     def _discard(self, lock: Lock) -> None:
         """Forget a lock that the program has not got."""
@@ -481,14 +478,22 @@ class Handle(WaitingHandle[Lost]):
                 self._idle.put(lock.name, lock._resource)
 
     def _unlock(self, number: int) -> None:
-        request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
         try:
-            self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
-        except (NotExistError, LibraryError, BadHandleError):
-            pass  # the lock is already lost
-        except deadline.Expired:
-            in_thread(lambda: self._unlock(number))  # a timeout must not leave a lock without an owner
+            self._request_unlock(number)
+        except (deadline.Expired, TryAgainError):
+            in_thread(lambda: self._unlock_eventually(number))  # no program could release the lock now
             raise
+
+    def _unlock_eventually(self, number: int) -> None:
+        while True:
+            with contextlib.suppress(TryAgainError):
+                return self._request_unlock(number)
+            self._waiter.sleep(RETRY_PAUSE_MAX)
+
+    def _request_unlock(self, number: int) -> None:
+        request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
+        with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # the lock is already lost
+            self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
 
     def lease_left(self) -> float:
         """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
