@@ -80,6 +80,11 @@ class RingSet:
         self.response: Ring
         self.event: Ring
 
+    @property
+    def event_size(self) -> int:
+        """The size of the longest event."""
+        return self.event.max_msg_size
+
     @staticmethod
     def create(
         run_dir: str,

@@ -65,7 +65,7 @@ from aisexec.services.corosync.cpg.joinlist import MCAST
 from aisexec.services.data.evs.engine import Evs
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.registry import make_services
-from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX
+from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX, MESSAGE_SIZE_MAX
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem
 from aisexec.totem.types import (
@@ -477,9 +477,11 @@ class Executive(NodeState):
             self._requests[number] = restrict(self._requests[engine.id], rights, engine.socket or "", refuse)
         return cast("Service", Restricted(engine, number))
 
-    def client_opened(self, client_id: int, service: str, pid: int, uid: int, gid: int) -> None:
+    def client_opened(
+        self, client_id: int, service: str, pid: int, uid: int, gid: int, event_size: int = MESSAGE_SIZE_MAX
+    ) -> None:
         """Register a client that was accepted."""
-        client = Client(client_id, pid, uid, gid)
+        client = Client(client_id, pid, uid, gid, event_size)
         engine = self._by_socket[service]
         self.clients[client_id] = (client, self._restricted(engine, self._rights(uid, gid)))
         engine.on_connected(client)

@@ -261,8 +261,8 @@ class Runner:
         return errno
 
     def opened(self, conn: Connection) -> None:
-        creds = conn.creds
-        self.executive.client_opened(conn.id, conn.service, creds.pid, creds.uid, creds.gid)
+        creds, size = conn.creds, conn.rings.event_size
+        self.executive.client_opened(conn.id, conn.service, creds.pid, creds.uid, creds.gid, size)
         self.carry_out()
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:

@@ -43,4 +43,7 @@ def test_oversized_answer_fails_alone(client):
         client.call("kv/put", {**PUT, "key": b64(b"k%d" % number)})
     reads = [{"request_range": {"key": b64(b"k"), "range_end": b64(b"l")}}] * 100
     assert "too large" in json.dumps(client.call("kv/txn", {"success": reads}))
+    written = {"key": b64(b"written")}
+    assert "too large" in json.dumps(client.call("kv/txn", {"success": [{"request_put": written}, *reads]}))
+    assert "kvs" not in client.call("kv/range", written)
     assert len(client.call("kv/txn", {"success": reads[:2]})["responses"]) == 2

@@ -19,6 +19,7 @@ from aisexec.services.base.messages import ExecHeader, exec_id
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.base.timers import Alarm
+from aisexec.totem.limits import MESSAGE_SIZE_MAX
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.layout import Buffer
@@ -31,6 +32,8 @@ class Client(NamedTuple):
     pid: int
     uid: int
     gid: int
+    event_size: int = MESSAGE_SIZE_MAX
+    """The size of the longest event that its ring takes."""
 
 
 @dataclass(slots=True)

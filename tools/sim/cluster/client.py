@@ -45,6 +45,7 @@ class Client:
     """One program's connection. The program is looked up by connection id, so that tests can replace it."""
 
     directory = ""
+    event_size = MESSAGE_SIZE
 
     def __init__(self, clients: Clients, socket: Socket) -> None:
         self._clients = clients

@@ -8,11 +8,12 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
-from aisexec.services.base.service import Context
+from aisexec.services.base.service import Client, Context
 from aisexec_ipc.kv import STORE_BYTES_MAX, Answer, Branch, Changes, Found, Lease, Leases, Result
-from aisexec_ipc.kv_codec import answer_pieces, part_header
+from aisexec_ipc.kv_codec import PART, answer_pieces, part_header
 
 PART_BYTES: Final = 128 * 1024
+"""The bytes of an answer in one event. A client whose ring does not hold two of them gets shorter parts."""
 TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
 UNSENT_MAX: Final = 100_000
@@ -26,7 +27,7 @@ UNREAD_TIMEOUT: Final = 30.0
 LAG_BYTES_MAX: Final = 256 * 1024 * 1024
 """It is also disconnected if this much was written since its oldest answer, which keeps old values alive."""
 ANSWER_BYTES_MAX: Final = STORE_BYTES_MAX
-"""The keys and values in one answer. Only a transaction that reads the same keys repeatedly can have more."""
+"""The keys and values that one transaction reads. It has more only if it reads the same keys repeatedly."""
 
 
 def keys_in(result: Result) -> int:
@@ -51,13 +52,13 @@ def _is_short(result: Result) -> bool:
     return isinstance(result, Found) and not result.entries
 
 
-def _events(answer: Answer) -> Iterator[bytes]:
+def _events(answer: Answer, size: int) -> Iterator[bytes]:
     unsent = bytearray()
     for piece in answer_pieces(answer):
         unsent += piece
-        while len(unsent) > PART_BYTES:
-            yield part_header(PART_BYTES, has_more=True) + unsent[:PART_BYTES]
-            del unsent[:PART_BYTES]
+        while len(unsent) > size:
+            yield part_header(size, has_more=True) + unsent[:size]
+            del unsent[:size]
     yield part_header(len(unsent), has_more=False) + unsent
 
 
@@ -77,6 +78,7 @@ class Answers:
 
     def __init__(self, context: Context) -> None:
         self._context = context
+        self._part_bytes: dict[int, int] = {}
         self._unsent: dict[int, _Backlog] = {}
         self._blocked: dict[int, _Backlog] = {}
         """The clients that have to read before more is encoded for them. They are not in `_unsent`."""
@@ -86,6 +88,10 @@ class Answers:
         """The size of all writing calls so far, which the owner counts."""
         self._bytes_left = TURN_BYTES
         self._is_paused = self._is_polling = False
+
+    def add(self, client: Client) -> None:
+        """Note the ring size of a new client."""
+        self._part_bytes[client.id] = min(PART_BYTES, client.event_size // 2 - PART.size)
 
     def send(self, client: int, answer: Answer) -> None:
         """Send an answer behind the client's earlier ones."""
@@ -99,13 +105,14 @@ class Answers:
         elif len(backlog.answers) >= UNSENT_MAX:
             self._context.close(client, f"more than {UNSENT_MAX} answers of the key-value store are waiting")
             return
-        keys = keys_in(answer.result)
-        backlog.answers.append((_events(answer), keys, self.written))
+        keys, size = keys_in(answer.result), self._part_bytes.get(client, PART_BYTES)
+        backlog.answers.append((_events(answer, size), keys, self.written))
         self.keys += keys
         self._flush()
 
     def forget(self, client: int) -> None:
         """Drop the answers of a client that has disconnected."""
+        self._part_bytes.pop(client, None)
         if backlog := self._unsent.pop(client, None) or self._blocked.pop(client, None):
             self.keys -= sum(keys for _, keys, _ in backlog.answers)
 

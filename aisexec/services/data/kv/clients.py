@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from aisexec.services.base.service import Context
+from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, Answers, bytes_in, keys_in
 from aisexec.services.data.kv.calls import Call, Calls
@@ -77,6 +77,11 @@ class Clients:
         self.calls.drop(lambda call: call.caller == watcher and isinstance(call.request, kv.Watch))
         self._answer(caller, kv.Done())
 
+    def add(self, client: Client) -> None:
+        """Begin to serve a new client."""
+        self.calls.pipelines.add(client)
+        self._answers.add(client)
+
     def forget(self, client: int) -> None:
         """Drop everything of a client that has disconnected."""
         self.calls.drop(lambda call: call.caller.client == client)
@@ -111,7 +116,9 @@ class Clients:
             elif outcome.events:
                 self.watches.publish(outcome.events, revision)
             if call is not None and self.calls.remove(call):
-                self._answer(call.caller, _within_limit(call, outcome.result))
+                is_unchecked = self._context.previous_release
+                result = _within_limit(call, outcome.result) if is_unchecked else outcome.result
+                self._answer(call.caller, result)
 
     def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
         if len(self.watches) >= kv.WATCHES_MAX:
@@ -158,7 +165,10 @@ class Clients:
 
 
 def _within_limit(call: Call, result: Result) -> Result:
-    """Return the result, or a failure if its answer would exhaust the client's memory."""
+    """Return the result, or a failure if its answer would exhaust the client's memory.
+
+    Release 1.4.0 applies such a transaction, so beside it no member can refuse one in advance.
+    """
     if type(result) is not kv.Branch or bytes_in(result) <= ANSWER_BYTES_MAX:
         return result
     # Every other error promises that a write has not taken effect.

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 
+from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, bytes_in
 from aisexec.services.data.kv.store import Store
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Branch, Entry, Error, Found, Operation, RefusedError, Target
@@ -34,10 +35,11 @@ class Limits(NamedTuple):
     keys_per_call: int
     deletions: float
     """The keys that one call deletes, and the keys of one lease."""
+    answer_bytes: float
 
 
-LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, math.inf)
-LIMITS_OF_140: Final = Limits(250_000, 64 * 1024 * 1024, 500_000, 10_000)
+LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, math.inf, ANSWER_BYTES_MAX)
+LIMITS_OF_140: Final = Limits(250_000, 64 * 1024 * 1024, 500_000, 10_000, math.inf)
 """These hold while a member runs release 1.4.0."""
 
 
@@ -74,9 +76,11 @@ class Transaction:
         deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
         if deletions > self._limits.deletions:
             raise RefusedError(Error.TOO_MANY_OPERATIONS)
-        for one in steps:
-            if isinstance(one, kv.Range):
-                self._check_range(one, len(puts) + deletions)
+        reads = [one for one in steps if isinstance(one, kv.Range)]
+        for read in reads:
+            self._check_range(read, len(puts) + deletions)
+        if len(reads) > 1:
+            self._check_answer(reads, puts, deletions)
         return self._apply(step)
 
     def _choose(self, operation: Operation) -> Step:
@@ -128,6 +132,24 @@ class Transaction:
         if 0 < read.revision < store.history.compacted:
             raise RefusedError(Error.COMPACTED)
         self._spend(work_of_read(store, read) + (EVENT_WORK * own_events if read.revision > 0 else 0))
+
+    def _check_answer(self, reads: list[kv.Range], puts: list[kv.Put], deletions: int) -> None:
+        """Refuse reads that may return too much, in whatever order they and the writes come."""
+        store, left = self._store, self._limits.answer_bytes
+        is_current = all(read.revision <= 0 for read in reads)
+        if left == math.inf or (is_current and len(reads) * (store.size + kv.REQUEST_BYTES_MAX) <= left):
+            return
+        for read in reads:
+            if read.count_only:
+                continue
+            later = deletions if read.limit > 0 and read.end else 0  # these keys may move within the limit
+            self._spend(later)
+            _, entries = self._read(read._replace(limit=read.limit + later))
+            left -= bytes_in(Found(0, 0, tuple(entries)))
+            own = (put for put in puts if kv.is_in_range(put.key, read.key, read.end))
+            left -= sum(len(put.key) + len(put.value) for put in own)
+            if left < 0:
+                raise RefusedError(Error.TOO_LARGE)
 
     def _apply(self, step: Step) -> Found | Branch:
         store = self._store

@@ -57,6 +57,25 @@ def test_old_revisions_read_like_snapshots(seed, monkeypatch):
     assert refusal(store, Range(b"a", revision=store.history.compacted - 1)) is Error.COMPACTED
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        (Put(b"z"), Range(b"b"), Range(b"b")),
+        (Put(b"z"), Range(b"b"), Range(b"c", revision=4)),
+        (Put(b"z", bytes(600)), Range(b"z"), Range(b"z")),
+        (Delete(b"a"), Range(b"a", b"z", 1), Range(b"a", b"z", 1)),
+    ],
+)
+def test_transaction_with_an_oversized_answer_is_refused_before_it_writes(steps):
+    store, limits = Store(), LIMITS._replace(answer_bytes=1000)
+    for one in Put(b"a"), Put(b"b", bytes(600)), Put(b"c", bytes(600)), Delete(b"c"):
+        call(store, one)
+    assert refusal(store, Txn((), steps), limits) is Error.TOO_LARGE
+    fitting = Put(b"y"), Range(b"b"), Range(b"b", keys_only=True)
+    assert call(store, Txn((), fitting, steps), limits).succeeded
+    assert call(store, Txn((), steps), LIMITS_OF_140).succeeded
+
+
 def test_transaction_has_one_revision_and_compares_before_it_writes():
     store = Store()
     inner = Txn((Compare(b"a", Target.VERSION),), (Put(b"b", b"absent before"),), (Put(b"b", b"present"),))
