@@ -1,5 +1,6 @@
 """Three real nodes, each with a TLS gateway, lose and regain quorum."""
 
+import json
 import sys
 from contextlib import ExitStack, closing, suppress
 from itertools import islice
@@ -102,12 +103,19 @@ def test_watch_resumes_on_another_node_after_loss_of_quorum(cluster, gateways):
     write(writer)
     seen = [list(entries([next(answers)])) for _, answers, _ in watches]
 
+    connection = minority._connection
+    connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": "eg=="}}))
+    response, sock = connection.getresponse(), connection.sock
+    assert json.loads(response.readline())["result"]["created"]
+
     cluster.partition([1], [2, 3])
     for _ in range(5):
         last = write(writer)
+    assert json.loads(response.read())["error"]["message"] == TIMED_OUT
     wait_until(lambda: minority.call("kv/range", KEY).get("message") == NO_LEADER, TIMEOUT, "no leader")
     assert minority.call("kv/put", KEY) == {"code": 14, "message": NO_LEADER, "http": 503}
     assert minority.request("GET", "/health")[0] == 503
+    assert connection.sock is sock, "the connection of an ended watch takes further calls"
 
     for (kind, answers, message), before in zip(watches, seen, strict=True):
         *rest, error = answers

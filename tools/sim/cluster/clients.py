@@ -220,6 +220,11 @@ class Clients:
                 found.append(program.pid)
         return tuple(found)
 
+    def queued_bytes(self, client: int) -> int:
+        """Return the size of the events that wait for room in a client's ring."""
+        connection = self._node.runner.server.connections.get(client)
+        return 0 if connection is None else connection.queue_bytes
+
     def program(self, pid: int) -> Program | None:
         """Return the program with the given pid, if it is connected."""
         return next((p for p in self.programs.values() if p.pid == pid), None)

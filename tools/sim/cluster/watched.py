@@ -50,6 +50,9 @@ class Clients(Protocol):
     def taken(self, request: bytes) -> None:
         """Note that the executive has accepted this request."""
 
+    def queued_bytes(self, client: int) -> int:
+        """Return the size of the events that wait for room in a client's ring."""
+
 
 class WatchedNode(Protocol):
     """The part of the simulated node that the instrumented executive uses."""
@@ -72,11 +75,14 @@ class WatchedNode(Protocol):
     def reconfigured(self) -> None: ...
 
 
-class NoBuffers:
-    """Rejects zero-copy buffers, which simulated clients do not use. They read each event at once."""
+class Backlogs:
+    """Reports the backlogs of the simulated clients. It rejects zero-copy buffers, which they do not use."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients
 
     def queued_bytes(self, client: int) -> int:
-        return 0
+        return self._clients.queued_bytes(client)
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
         raise FileNotFoundError(path)
@@ -112,7 +118,8 @@ class WatchedExecutive(Executive):
     def __init__(
         self, node: WatchedNode, settings: Settings, ring_seq: int, options: ExecutiveOptions
     ) -> None:
-        super().__init__(settings, node.nodeid, ring_seq, options, NoBuffers(), node.machine, node.links)
+        backlogs = Backlogs(node.clients)
+        super().__init__(settings, node.nodeid, ring_seq, options, backlogs, node.machine, node.links)
         self.node = node
         self._installed = RingId(node.nodeid, ring_seq)
         """The ring of the latest regular configuration. Totem may already be forming another."""

@@ -25,6 +25,9 @@ OTHER_WORK: Final = frozenset(
 SHARED_CHANCE: Final = 0.25
 """The probability that a plan with durable checkpoints keeps its clients, which share the store's journal."""
 
+SLOW_CHANCE: Final = 0.3
+"""The probability that a plan has a client that reads slowly."""
+
 FIRST_PID: Final = 20_000
 
 MOMENTS_MAX: Final = 14
@@ -63,6 +66,9 @@ def with_store_work(plan: Plan) -> Plan:
         for node in map(str, plan.aisexec_nodes):
             worker = Worker(draw, node, str(pid), Times(plan.heal, token), round(plan.heal + after, 4), True)
             steps += [*_arrive(worker, watches=False), worker.step("kv.put", "z", 0, at=worker.begin)]
+    if draw.random() < SLOW_CHANCE:
+        node, begin = str(draw.choice(plan.aisexec_nodes)), max(0.6, draw.choice((0.6, *moments)) - 0.3)
+        steps += _slow_reader(Worker(draw, node, str(pid + 1), Times(plan.heal, token), begin, True))
     if is_shared:
         steps += [step for step in plan.steps if step.verb in OTHER_WORK]
     keys = {key: value for key, value in plan.keys.items() if is_shared or not key.endswith(".durable")}
@@ -83,6 +89,18 @@ def _moments(faults: Sequence[Step], new_ring: float) -> Iterator[float]:
 def _arrive(worker: Worker, *, watches: bool) -> list[Step]:
     verbs = ("kv.watch", "kv.read") if watches else ("kv.read",)
     return [worker.step("use", "kv", at=worker.begin), *(worker.step(one, at=worker.begin) for one in verbs)]
+
+
+def _slow_reader(worker: Worker) -> list[Step]:
+    """Let a client ask for more than the daemon encodes ahead, and keep calling while it reads that."""
+    later, delay = worker.begin + 0.1, worker.random.choice((0.01, 0.1, 0.4))
+    return [
+        *_arrive(worker, watches=True),
+        worker.step("kv.put", "large", 50_000, at=worker.begin),
+        worker.step("lag", delay, 20, at=later),
+        worker.step("kv.burst", "large", 90, at=later),
+        worker.step("kv.work", 12, 0.3, at=later),
+    ]
 
 
 def _second_fault(draw: random.Random, plan: Plan, moment: float) -> list[Step]:

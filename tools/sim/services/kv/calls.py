@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Final, NamedTuple
@@ -93,6 +93,10 @@ class Observed:
     """The most by which a node's clock runs fast or slow, as a fraction."""
     slack: float = 1.0
     """The seconds by which an answer, or the end of a lease, may be late."""
+    behind: Mapping[str, Sequence[tuple[float, float]]] = field(default_factory=dict)
+    """The periods in which each client had unread answers."""
+    cut_off: Mapping[str, str] = field(default_factory=dict)
+    """The clients that a daemon has disconnected, with the reason. All of them kept reading."""
 
     @property
     def served(self) -> list[Call]:

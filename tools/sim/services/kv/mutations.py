@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from aisexec.services.data.kv import engine
+from aisexec.services.data.kv import answers, engine
 from aisexec.services.data.kv.calls import Calls
 from aisexec.services.data.kv.clients import Clients
 from aisexec.services.data.kv.lease_timers import LeaseTimers
@@ -96,3 +96,13 @@ def _calls_not_resent() -> Patches:
         return None
 
     return [(Calls, "send_again", nothing), (Calls, "_expire", nothing)]
+
+
+@MUTATIONS.add("kv-reader-forgotten", "a client that was once behind gets no more answers", "store answers")
+def _reader_forgotten() -> Patches:
+    return [(answers.Answers, "_poll", lambda self: None)]
+
+
+@MUTATIONS.add("kv-reader-cut-off", "a client that reads slowly is disconnected", "store answers")
+def _reader_cut_off() -> Patches:
+    return [(answers, "UNREAD_TIMEOUT", 0.0)]

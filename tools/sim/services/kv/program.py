@@ -26,6 +26,7 @@ class KvProgram(Caller):
         "put": "NODE PID KEY SIZE: write a value of SIZE bytes",
         "delete": "NODE PID KEY END: delete the keys from KEY up to END",
         "read": "NODE PID: read all keys, the leases and the status",
+        "burst": "NODE PID KEY COUNT: read a key COUNT times in one transaction",
         "watch": "NODE PID: watch all keys from now on",
         "lease": "NODE PID KEY TTL COUNT: write a key with a new lease, and renew that COUNT times",
     }
@@ -40,6 +41,7 @@ class KvProgram(Caller):
         self._holds: dict[int, tuple[bytes, int]] = {}
         """The key and the number of renewals for each grant of the verb `lease`, by call number."""
         self._has_ended = False
+        self.has_thread = True
 
     def _send(self, request: kv.Request) -> int:
         self._requests.append(request)
@@ -72,6 +74,9 @@ class KvProgram(Caller):
         for request in kv.Range(*EVERYTHING), kv.ListLeases(), kv.Status():
             self._send(request)
 
+    def want_burst(self, key: str, count: str) -> None:
+        self._send(kv.Txn((), (kv.Range(key.encode()),) * int(count)))
+
     def want_watch(self) -> None:
         self._send(kv.Watch(*EVERYTHING, 0, True))
 
@@ -88,6 +93,8 @@ class KvProgram(Caller):
             self.recorder.later(lease.ttl * (0.998 if count % 2 else 0.6), renew)
 
     def event(self, event: bytes) -> None:
+        if self.busy:
+            self.record_event("behind", self.busy_until)
         answer = self._assembler.feed(event)
         if answer is None:
             return

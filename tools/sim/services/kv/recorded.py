@@ -18,6 +18,8 @@ def observed(history: History) -> Observed:
     if not using or history.corrupted or has_lost_all:
         return Observed(())
     calls: list[Call] = []
+    behind: dict[str, list[tuple[float, float]]] = {}
+    cut_off: dict[str, str] = {}
     for program in using:
         node, end = program.incarnation[0], history.ended_at if program.ended is None else program.ended.at
         own = {
@@ -25,9 +27,15 @@ def observed(history: History) -> Observed:
             for number, one in program.calls.items()
         }
         for event in program.events:
-            own[event.content[0].call].answers.append(Received(event.at, event.content[0]))
+            if event.event == "behind":
+                behind.setdefault(str(program), []).append((event.at, event.content[0]))
+            else:
+                own[event.content[0].call].answers.append(Received(event.at, event.content[0]))
         calls += own.values()
-    return Observed(calls, _serves_from(history, calls), history.pauses, history.drift)
+        if program.ended is not None and program.ended.how not in ("exit", "node"):
+            cut_off[str(program)] = program.ended.how
+    serves_from = _serves_from(history, calls)
+    return Observed(calls, serves_from, history.pauses, history.drift, behind=behind, cut_off=cut_off)
 
 
 def _serves_from(history: History, calls: list[Call]) -> float:

@@ -19,11 +19,14 @@ def check(history: History) -> None:
 
 def judge(seen: Observed) -> None:
     """Raise Violation if a call waits too long, is answered twice, or is not served when it must be."""
+    for client, reason in seen.cut_off.items():
+        raise violation(PROPERTY, f"{client} is disconnected although it reads: {reason}")
     cancelled = {(one.client, one.request.call) for one in seen.calls if isinstance(one.request, kv.Cancel)}
     for call in seen.calls:
         due = call.began + kv.CALL_TIMEOUT / (1 - seen.drift) + seen.slack
-        for begin, end, node in sorted(seen.pauses):
-            if node == call.node and begin <= due:
+        pauses = [(begin, end) for begin, end, node in seen.pauses if node == call.node]
+        for begin, end in sorted((*pauses, *seen.behind.get(call.client, ()))):
+            if begin <= due:
                 due = max(due, end + seen.slack)
         if call.ended > due and (call.client, call.number) not in cancelled:
             raise violation(PROPERTY, f"{call} has no answer by {due:.6f}", call)
