@@ -52,6 +52,7 @@ from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step
 from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT
+_COPY: Final = Kind.COPY
 _new: Final = tuple.__new__
 """Builds a NamedTuple without its slow constructor."""
 
@@ -282,9 +283,10 @@ class Journal:
             offset, segment = 0, self._current
             if self._copying is not None and self._copying.key == key:
                 _, offset, segment = self._copying
-            data = bytes(memoryview(value)[offset : offset + room])
-            record = Record(Kind.COPY, key, offset, data)
-            room -= record.size
+            is_whole = not offset and len(value) <= room
+            data = bytes(value if is_whole else memoryview(value)[offset : offset + room])
+            record = _new(Record, (_COPY, key, offset, data))
+            room -= RECORD_OVERHEAD + len(key) + len(data)
             offset += len(data)
             if offset < len(value):
                 self._copying = Copying(key, offset, segment)

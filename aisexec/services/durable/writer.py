@@ -107,7 +107,10 @@ class Writer:
     def _value_of(self, key: bytes) -> Buffer | None:
         if key in self._own_entries:
             return self._own_entries[key]
-        return next((owner.value_of(key) for owner in self._owners if key.startswith(owner.prefix)), None)
+        for owner in self._owners:
+            if key.startswith(owner.prefix):
+                return owner.value_of(key)
+        return None
 
     @property
     def size(self) -> int:

@@ -42,7 +42,8 @@ def parse_key(key: bytes) -> Key | MessageKey:
         serial, nodeid = _HEAD.unpack_from(key, len(PREFIX))
         return Key(nodeid, serial)
     serial, nodeid, priority, number = _MESSAGE.unpack_from(key, len(PREFIX))
-    return MessageKey(Key(nodeid, serial), priority, number)
+    # Compaction decodes the key of every message, and the constructors are slow.
+    return tuple.__new__(MessageKey, (tuple.__new__(Key, (nodeid, serial)), priority, number))
 
 
 def pack_head(queue: Queue) -> bytes:

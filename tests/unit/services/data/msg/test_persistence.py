@@ -1,10 +1,13 @@
 """The journal always matches the durable queues, whatever happens to them."""
 
 import random
+import sys
 from types import SimpleNamespace
 
 import pytest
 
+from aisexec.journal.journal import Journal
+from aisexec.journal.steps import Commit
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.items import MSG_STORED, MsgStored
 from aisexec.services.data.msg.persistence import Persistence
@@ -95,3 +98,41 @@ def test_journal_matches_the_queues_after_random_changes(seed):
     again.load(service.entries)
     assert {one.key: content(one) for one in restored.queues.values()} == there
     assert all(again.value_of(key) == value for key, value in service.entries.items())
+
+
+def calls_per_message(count):
+    """Fill a durable queue and empty it. Return the number of function calls, which no load can change."""
+    table, service, calls = Table(), Service(), 0
+    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    journal = service.journal = Journal(persistence.value_of)
+    queue, batch = new_queue(table, b"q", 1), [stored(1) + bytes(100)] * 250
+    area = queue.areas[0]
+
+    def commit():
+        persistence.changed(queue)
+        while (step := journal.take()) is not None:
+            journal.done()
+            if isinstance(step, Commit):
+                return
+
+    def count_call(frame, event, argument):
+        nonlocal calls
+        calls += event in ("call", "c_call")
+
+    sys.setprofile(count_call)
+    try:
+        while len(area.messages) < count:
+            area.messages.extend(batch)
+            commit()
+        while area.take(area.first + len(batch)):
+            commit()
+    finally:
+        sys.setprofile(None)
+    assert journal.keys == 1
+    return calls / count
+
+
+@pytest.mark.tier("all")
+def test_work_for_a_durable_queue_grows_in_proportion_to_its_length():
+    """Only the long queue fills segments of the journal, whose compaction adds a bounded share."""
+    assert calls_per_message(100_000) < 1.3 * calls_per_message(10_000)
