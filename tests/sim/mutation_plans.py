@@ -587,6 +587,20 @@ heal 6
 """
 """A client keeps sending on an isolated node."""
 
+KV_SLOW_READER = """
+seed 1
+nodes 1 2
+quorum provider=1
+heal 20.0
+0.0 start 1
+0.0 start 2
+4.0 use 1 5001 kv
+4.0 kv.put 1 5001 large 50000
+5.0 lag 1 5001 0.4 20
+5.0 kv.burst 1 5001 large 100
+5.0 kv.work 1 5001 12 0.3
+"""
+
 SHOWS: dict[str, Plan] = {
     name: parse(HEAD + text)
     for name, text in (("evs", EVS), ("clm", CLM), ("ckpt", CKPT), ("evt", EVT), ("quorum", QUORUM))
@@ -617,6 +631,8 @@ SHOWS: dict[str, Plan] = {
     "amf-no-rest": parse(AMF_MAINTENANCE),
     "amf-mount-forgotten": parse(AMF_DISK_IN_USE),
     "amf-after-ignored": parse(AMF_ROLES),
+    "kv-reader-forgotten": parse(KV_SLOW_READER),
+    "kv-reader-cut-off": parse(KV_SLOW_READER),
     "lck": parse(LCK_CUT_OFF),
     "lck-never-in-doubt": parse(LCK_FORGOTTEN),
     "lck-kept-for-ever": parse(LCK_AGAIN),
