@@ -5,8 +5,12 @@ import signal
 from contextlib import closing, suppress
 from http.client import IncompleteRead
 
+import gevent
 import pytest
+from gevent.queue import Queue
 
+from aisexec_ipc import kv
+from aisexec_tools.gateway.store import Store
 from tests.gateway.clients import GrpcClient, JsonClient
 from tests.gateway.servers import TIMEOUT
 from tests.harness.wait import wait_until
@@ -49,6 +53,25 @@ def test_gateway_is_absent_while_its_daemon_is_stopped(node, url):
     assert answer["kvs"][0]["value"] == "Yg=="
     assert answer["header"]["cluster_id"] == written["cluster_id"]
     assert int(answer["header"]["raft_term"]) >= int(written["raft_term"])
+
+
+@pytest.mark.tier("ci")
+def test_watch_gets_no_error_when_the_daemon_stops(node, monkeypatch):
+    """An error could reach the client before its connection is closed, and Go's would then not resume."""
+    store, answers = Store(), Queue()
+    monkeypatch.setenv("AISEXEC_SOCKET_DIR", str(node.directory))
+    job = gevent.spawn(store.run)
+    try:
+        assert store.serves.wait(TIMEOUT)
+        store.call(kv.Watch(b"a"), answers.put)
+        assert not isinstance(answers.get(timeout=TIMEOUT).result, kv.Failure)
+        node.stop()
+        assert store.is_lost.wait(TIMEOUT)
+        node.start()
+        assert store.serves.wait(TIMEOUT)
+    finally:
+        job.kill()
+    assert answers.empty()
 
 
 def test_watch_leaves_its_connection_open_like_etcd(url):

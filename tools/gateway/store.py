@@ -14,7 +14,7 @@ from gevent.event import Event
 
 from aisexec_ipc import kv
 from aisexec_ipc.client import Connection, IpcError, connect
-from aisexec_ipc.kv import Answer, Error, Failure, Header
+from aisexec_ipc.kv import Answer, Error, Failure
 from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
 from aisexec_ipc.waiting import GeventWaiter
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
@@ -116,7 +116,7 @@ class Store:
             self.is_lost.set()
             gevent.killall(jobs)
             connection.close()
-        self._fail_all()
+        self._forget_calls()
         return str(first.value or first.exception)
 
     def _check_service(self, *, is_first: bool = False) -> None:
@@ -135,15 +135,13 @@ class Store:
             self.is_lost.clear()
             self.serves.set()
 
-    def _fail_all(self) -> None:
-        pending, watches = self._pending, self._watches
+    def _forget_calls(self) -> None:
+        """Drop all calls without an answer, because the server closes their connections.
+
+        Go's client resumes its watches after that, but gives them up if `no leader` comes first.
+        """
         self._pending, self._watches, self._pending_bytes = {}, {}, 0
         self._unsent.clear()
-        unknown = Header(0, 0, 0, 0)
-        for number, one in pending.items():
-            one.callback(Answer(number, unknown, Failure(Error.TIMEOUT)))
-        for number, callback in watches.items():
-            callback(Answer(number, unknown, Failure(Error.NO_QUORUM)))
 
     def _send(self, connection: Connection) -> None:
         unsent = self._unsent
