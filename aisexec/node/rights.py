@@ -73,6 +73,7 @@ class Restricted:
         self.id = number
         self.socket = engine.socket
         self.subsystem = engine.subsystem
+        self.holds_events = engine.holds_events
         self.heads: Mapping[int, bytes] = {}
         self.on_disconnected = engine.on_disconnected
 

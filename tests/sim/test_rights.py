@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.config.types.options import Principals, Right
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
-from aisexec.node.effects import Respond
+from aisexec.node.effects import Event, Respond
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfRequest, Operation
@@ -18,12 +18,13 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, Request
 from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover
 
-ANNA, BEN, CARL, DORA = 1001, 1002, 1003, 1004
+ANNA, BEN, CARL, DORA, EMIL = 1001, 1002, 1003, 1004, 1005
 OPS = 2000
 RIGHTS = {
     Right.LOOK: Principals(frozenset({ANNA})),
     Right.LOCK: Principals(frozenset({BEN})),
     Right.ORDER: Principals(gids=frozenset({OPS})),
+    Right.STORE: Principals(frozenset({EMIL})),
 }
 
 
@@ -92,3 +93,13 @@ def test_read_only_client_cannot_delete_a_key(executive):
     size = 4096
     request = REQUEST_HEADER.pack(RequestHeader(CmapRequest.DELETE, size)).ljust(size, b"\0")
     assert answer_to(executive, ANNA, 1, "cmap", request) is CsError.ACCESS
+
+
+@pytest.mark.parametrize(("uid", "service", "is_held"), [(BEN, "lck", True), (EMIL, "kv", False)])
+def test_events_of_restricted_clients_are_held_as_their_service_asks(executive, uid, service, is_held):
+    executive.client_opened(1, service, 1, uid, 1)
+    executive.take_effects()
+    executive.held = []  # as during synchronisation
+    event = Event(1, (b"event",))
+    executive.emit_event(event)
+    assert (executive.held, executive.take_effects()) == (([event], []) if is_held else ([], [event]))
