@@ -26,6 +26,7 @@ from aisexec.journal.limits import (
     COMMIT_BYTES_MAX,
     COPY_BYTES_MAX,
     KEY_BYTES_MAX,
+    SEGMENT_BYTES_MAX,
     SEGMENT_BYTES_MIN,
     SEGMENT_ROOM,
     VALUE_BYTES_MAX,
@@ -223,7 +224,7 @@ class Journal:
     def _next(self) -> Step | None:
         if self._segments != [self._current] and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
-        copies = self._index.to_copy(self._current) is not None
+        copies = self._to_copy() is not None
         if self.lsn == self.synced and not copies:
             return None
         size = self._backlog.next_bytes
@@ -233,6 +234,14 @@ class Journal:
         if self._end + room > self._size:
             return self._new_segment(room)
         return self._commit(copy_bytes if copies else 0)
+
+    def _to_copy(self) -> bytes | None:
+        """Return a key from the oldest segment, unless the live data is large enough to keep that segment."""
+        oldest = self._index.oldest(self._current)
+        kept = SEGMENT_ROOM * self._index.bytes // SEGMENT_BYTES_MAX
+        if oldest != NO_SEGMENT and self._current - oldest <= kept:
+            return None
+        return self._index.to_copy(self._current)
 
     def _unneeded(self) -> tuple[int, ...]:
         first, last = self._valid_chain
@@ -254,7 +263,8 @@ class Journal:
         versions = FORMAT, FORMAT ^ VERSION_BITS
         places = number, previous, self._valid_chain[1]
         header = SegmentHeader(MAGIC, *versions, salt, *places, self._serial, lsn, oldest)
-        size = max(SEGMENT_BYTES_MIN, SEGMENT_ROOM * self._index.bytes, SECTOR + 2 * room)
+        wanted = min(SEGMENT_ROOM * self._index.bytes, SEGMENT_BYTES_MAX)
+        size = max(SEGMENT_BYTES_MIN, wanted, SECTOR + 2 * room)
         return NewSegment(number, pack_segment_header(header), padded(size), blank_sector(salt))
 
     def _commit(self, copy_bytes: int) -> Commit:
@@ -276,7 +286,7 @@ class Journal:
 
     def _copies(self, room: int) -> Iterator[Record]:
         """Yield COPY records for the live values of the oldest segment, so that it can be deleted."""
-        while room > 0 and (key := self._index.to_copy(self._current)) is not None:
+        while room > 0 and (key := self._to_copy()) is not None:
             value = self._value_of(key)
             if value is None:
                 raise LookupError(f"{key!r} was deleted without a call of Journal.delete")

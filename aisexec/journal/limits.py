@@ -7,8 +7,11 @@ from typing import Final
 SEGMENT_BYTES_MIN: Final = 8 * 1024 * 1024
 """Minimum size of a segment. A segment is written in full before it is used."""
 
+SEGMENT_BYTES_MAX: Final = 32 * 1024 * 1024
+"""Maximum size of a segment, unless one commit needs more. All commits wait while a segment is created."""
+
 SEGMENT_ROOM: Final = 3
-"""A new segment has at least this many times the size of the live data, which is copied into it."""
+"""The newest segments have this many times the size of the live data, which is copied out of older ones."""
 
 COMMIT_BYTES_MAX: Final = 1024 * 1024
 """A batch is full at this size. The limit bounds the time that the loop spends building a commit."""

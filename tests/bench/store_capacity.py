@@ -55,11 +55,12 @@ def measure(cluster):
     def report(what):
         print(what, *map(describe, cluster.nodes.values()), sep="\n    ", flush=True)
 
-    def fill(prefix, first, last):
+    def fill(prefix, first, last, *, singly=True):
         nonlocal slowest
         for at in range(first, last, BATCH):
             began = time.monotonic()
-            call(*puts(prefix, at, BATCH))
+            batch = puts(prefix, at, BATCH)
+            call(*batch if singly else [kv.Txn((), tuple(batch))])
             slowest = max(slowest, time.monotonic() - began)
 
     def serves():
@@ -99,7 +100,7 @@ def measure(cluster):
         report(f"{last} puts: {cpu_seconds(cluster[1]) - began:.2f} s of CPU time")
     call(kv.Watch(b"a", b"b"))
     delete(b"a")
-    fill(b"b", 0, kv.KEYS_MAX)
+    fill(b"b", 0, kv.KEYS_MAX, singly=False)
     report(f"full: {call(kv.Status())}; the slowest {BATCH} puts took {slowest:.1f} s")
     restart("restart", keeps_journal=True)
     restart("new node", keeps_journal=False)

@@ -62,7 +62,7 @@ def when_receiving(simulation, nodeid, since, *faults):
     def look():
         node = network.nodes[nodeid]
         service = node.executive.services[KeyValue.id]
-        if service._phase is Phase.TRANSFERRING and service._receiver and service._receiver.store.keys:
+        if service._phase is Phase.TRANSFERRING and service._receiver and service._receiver.store.size:
             times.append(network.now)
             for verb, *arguments in map(str.split, faults):
                 simulation.conductor.do(Step(network.now, verb, tuple(arguments)))

@@ -17,6 +17,7 @@ pytestmark = pytest.mark.tier("ci")
 def with_tombstones(monkeypatch, pause, wait):
     """Return a run with power cuts of all nodes, and the tombstones that are on one disk at each."""
     monkeypatch.setattr(persistence, "WRITTEN_AT_ONCE", 1)
+    monkeypatch.setattr("aisexec.services.data.kv.entries.CHUNK_KEYS_MAX", 2)
     monkeypatch.setattr("aisexec.services.data.kv.store.BUILT_EVENTS_MAX", 0)
     monkeypatch.setattr(persistence, "SWEEP_PAUSE", pause)
     monkeypatch.setattr("aisexec.journal.journal.SEGMENT_BYTES_MIN", 64 * 1024)
@@ -49,7 +50,7 @@ def test_deletion_outlasts_a_power_cut_however_many_of_its_keys_are_still_on_dis
 
 
 def test_checkers_notice_an_ignored_tombstone(monkeypatch):
-    monkeypatch.setattr(persistence, "_drop_deleted", lambda entries, tombstones: None)
+    monkeypatch.setattr(persistence, "_deletions", lambda entries, keys: ({}, {}))
     with pytest.raises(Violation):
         checked(with_tombstones(monkeypatch, 9, 0.2)[0])
 
@@ -60,7 +61,7 @@ RESTART += client(3, 1, "delete p0 p1", "put p3 0") + "4 start 3\n" + client(8, 
 
 def test_restarted_node_gets_only_the_history(monkeypatch):
     copied, copy = [], Store.copy_keys
-    monkeypatch.setattr(Store, "copy_keys", lambda new, own: (copied.append(list(own.keys)), copy(new, own)))
+    monkeypatch.setattr(Store, "copy_keys", lambda new, own: (copied.append([*own.entries]), copy(new, own)))
     assert reads(checked(simulate(RESTART)), 8) == [[b"p1", b"p2", b"p3"]]
     assert copied == [[b"p0", b"p1", b"p2"]]
 

@@ -17,6 +17,7 @@ def small(monkeypatch):
     for name, size in (("SEGMENT_BYTES_MIN", 8192), ("COPY_BYTES_MAX", 2000), ("KEY_BYTES_MAX", 64)):
         assert getattr(limits, name) > size
         monkeypatch.setattr(module, name, size)
+    monkeypatch.setattr(module, "SEGMENT_BYTES_MAX", 16384)
 
 
 def state(values):
@@ -78,6 +79,19 @@ def test_missing_segment_is_detected():
                 return
             step = owner.journal.take()
     pytest.fail("there was only one segment")
+
+
+def test_large_state_lies_in_many_segments_of_bounded_size():
+    owner = Owner()
+    for number in range(1500):
+        owner.put(b"%d" % (number if number < 100 else 50 + number % 50), b"%4d" % number * 200)
+        owner.sync()
+        sizes = list(map(len, owner.disk.files.values()))
+        assert max(sizes) <= module.SEGMENT_BYTES_MAX
+        assert sum(sizes) <= limits.SEGMENT_ROOM * owner.journal.live_bytes + 2 * module.SEGMENT_BYTES_MAX
+    assert min(owner.disk.files) > len(sizes) > 10
+    found = Owner(owner.disk.copy())
+    assert (found.damage, state(found.values)) == ("", state(owner.values))
 
 
 KEYS = st.sampled_from([b"a", b"b", b"c", b"large"])

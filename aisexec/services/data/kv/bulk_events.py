@@ -2,44 +2,60 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import chain, repeat
 from typing import Any, NamedTuple
 
+from aisexec.services.data.kv.entries import Chunk
 from aisexec_ipc.kv import TO_THE_END, Entry, Event, is_in_range
 
 
 class Deletions(NamedTuple):
-    """The keys that one operation has deleted, in their order, and their entries unless they are unwanted."""
+    """The entries that one operation has deleted, in their order. No chunk is empty."""
 
     revision: int
-    keys: list[bytes]
-    previous: list[Entry] | None
+    chunks: list[Chunk]
+    has_previous: bool = True
+
+    @property
+    def total(self) -> int:
+        """The number of keys."""
+        return sum(len(chunk.keys) for chunk in self.chunks)
 
     def events(self, step: int = 1) -> Iterator[Event]:
         """Yield the events, backwards if `step` is -1."""
-        fields = zip(self.keys[::step], *map(repeat, (b"", 0, self.revision, 0, 0)), strict=False)
-        previous = repeat(None) if self.previous is None else self.previous[::step]
-        pairs = zip(map(tuple.__new__, repeat(Entry), fields), previous, strict=False)
-        return map(tuple.__new__, repeat(Event), pairs)
+        for chunk in self.chunks[::step]:
+            fields = zip(chunk.keys[::step], *map(repeat, (b"", 0, self.revision, 0, 0)), strict=False)
+            previous = chunk.read()[::step] if self.has_previous else repeat(None)
+            pairs = zip(map(tuple.__new__, repeat(Entry), fields), previous, strict=False)
+            yield from map(tuple.__new__, repeat(Event), pairs)
 
     def within(self, key: bytes, end: bytes) -> Deletions:
         """Return those in a range."""
-        keys, previous = self.keys, self.previous
-        first = bisect_left(keys, key)
-        last = len(keys) if end == TO_THE_END else bisect_left(keys, end or key + b"\0")
-        if last - first == len(keys):
-            return self
-        return Deletions(self.revision, keys[first:last], previous and previous[first:last])
+        end, is_open = end or key + b"\0", end == TO_THE_END
+        first = max(0, bisect_right(self.chunks, key, key=_first_key) - 1)
+        chunks = self.chunks[first : None if is_open else bisect_left(self.chunks, end, key=_first_key)]
+        for place in {0, len(chunks) - 1} if chunks else ():
+            keys = chunks[place].keys
+            start, stop = bisect_left(keys, key), len(keys) if is_open else bisect_left(keys, end)
+            if stop - start < len(keys):
+                chunks[place] = Chunk(chunks[place].read(start, stop))
+        return self._replace(chunks=[chunk for chunk in chunks if chunk.keys])
+
+
+def _first_key(chunk: Chunk) -> bytes:
+    return chunk.keys[0]
 
 
 class BulkEvents(Sequence[Event]):
     """The events of one revision, as single ones and as deletions of many keys."""
 
-    def __init__(self, parts: list[Event | Deletions]) -> None:
+    def __init__(self, parts: list[Event | Deletions], origin: BulkEvents | None = None) -> None:
         self.parts = parts
-        self._count = sum(len(one.keys) if isinstance(one, Deletions) else 1 for one in parts)
+        self._origin = origin
+        """The events from which these were selected. `History` frees no chunk while those are in use."""
+        self._count = sum(one.total if isinstance(one, Deletions) else 1 for one in parts)
 
     def __len__(self) -> int:
         return self._count
@@ -58,7 +74,15 @@ class BulkEvents(Sequence[Event]):
 
     def without_previous(self) -> BulkEvents:
         """Return the same events without the entries from before."""
-        return BulkEvents([one._replace(previous=None) for one in self.parts])
+        parts: list[Event | Deletions] = [
+            one._replace(has_previous=False) if isinstance(one, Deletions) else Event(one.entry, None)
+            for one in self.parts
+        ]
+        return BulkEvents(parts, self)
+
+    def chunks(self) -> list[Chunk]:
+        """Return the chunks of all deletions."""
+        return [chunk for one in self.parts if isinstance(one, Deletions) for chunk in one.chunks]
 
 
 def within(events: Sequence[Event], key: bytes, end: bytes) -> Sequence[Event]:
@@ -71,4 +95,4 @@ def within(events: Sequence[Event], key: bytes, end: bytes) -> Sequence[Event]:
             parts.append(one.within(key, end))
         elif is_in_range(one.entry.key, key, end):
             parts.append(one)
-    return BulkEvents(parts)
+    return BulkEvents(parts, events)

@@ -4,7 +4,7 @@ Every call takes its place in the total order of the ring, and is answered once 
 committed. A read is delivered safe, so all members were still in the ring after the call had arrived. The
 store serves only while durable state may change, and has no rule of its own for partitions.
 
-    store, sorted_keys, history     the data
+    store, entries, history         the data
     transactions, bulk_events       the operations on it
     long_requests, validation       joins the parts of a request, and checks it
     replica, lease_timers           applies calls in order
@@ -171,7 +171,7 @@ class KeyValue(KeyValueSocket):
 
     def counters(self) -> Mapping[str, int]:
         store = self.replica.store
-        sizes = {"keys": len(store.keys), "bytes": store.size, "leases": len(store.leases)}
+        sizes = {"keys": len(store.entries), "bytes": store.size, "leases": len(store.leases)}
         return {**sizes, "revision": store.revision, "watches": len(self._clients.watches)}
 
     # ------------------------------------------------------------- sending

@@ -9,8 +9,11 @@ from dataclasses import dataclass
 from itertools import chain, takewhile
 from operator import attrgetter
 from typing import Final
+from weakref import ref
 
-from aisexec_ipc.kv import HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX, Event
+from aisexec.services.data.kv.bulk_events import BulkEvents
+from aisexec.services.data.kv.entries import Chunk
+from aisexec_ipc.kv import HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX, ITEMS_MAX, Event
 
 NEVER_COMPACTED: Final = -1
 
@@ -37,6 +40,8 @@ class History:
         self._revisions: deque[_Revision] = deque()
         self.compacted = NEVER_COMPACTED
         self._bytes = self._added = 0
+        self._dropped: deque[tuple[ref[BulkEvents], list[Chunk]]] = deque()
+        """The chunks of large deletions. Freeing them all in one turn would hold up the token."""
 
     def __len__(self) -> int:
         return self._added - self._revisions[0].earlier if self._revisions else 0
@@ -60,12 +65,25 @@ class History:
         self._bytes += size
         while len(own) > 1 and (len(self) > HISTORY_EVENTS_MAX or self._bytes > HISTORY_BYTES_MAX):
             self.compact(own[0].number + 1)
+        if self._dropped and self._dropped[0][0]() is None:
+            self._free_some()
+
+    def _free_some(self) -> None:
+        """Free as many keys as one call can add."""
+        chunks, freed = self._dropped[0][1], 0
+        while chunks and freed < ITEMS_MAX:
+            freed += len(chunks.pop().keys)
+        if not chunks:
+            self._dropped.popleft()
 
     def compact(self, revision: int) -> None:
         """Drop the events before a revision."""
         own, self.compacted = self._revisions, revision
         while own and own[0].number < revision:
-            self._bytes -= own.popleft().size
+            oldest = own.popleft()
+            self._bytes -= oldest.size
+            if type(oldest.events) is BulkEvents:
+                self._dropped.append((ref(oldest.events), oldest.events.chunks()))
 
     def count_since(self, revision: int) -> int:
         """Return the number of events from a revision on."""

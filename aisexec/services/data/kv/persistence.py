@@ -7,9 +7,10 @@ journal over many turns of the loop, and the tombstone follows them.
 from __future__ import annotations
 
 import struct
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import compress, filterfalse, islice
+from itertools import chain, compress, filterfalse, islice
 from operator import is_not
 from typing import Final
 
@@ -17,11 +18,10 @@ from aisexec.services.base.service import Context
 from aisexec.services.data.kv import records
 from aisexec.services.data.kv.bulk_events import BulkEvents
 from aisexec.services.data.kv.records import HEAD_KEY, KEY_PREFIX, LEASE, LEASE_PREFIX, TOMBSTONE_PREFIX
-from aisexec.services.data.kv.sorted_keys import SortedKeys
 from aisexec.services.data.kv.store import Lease, Selection, Store
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.owner import IncompleteError
-from aisexec_ipc.kv import Entry, Event
+from aisexec_ipc.kv import TO_THE_END, Entry, Event
 from aisexec_ipc.kv_codec import Reader, pack_entry
 from aisexec_ipc.layout import Buffer
 
@@ -60,7 +60,7 @@ class Persistence:
         except (KeyError, ValueError, struct.error) as error:
             raise IncompleteError(f"a readable key-value store ({error})") from None
         store.history.compact(store.revision + 1)
-        self.store, self._entries = store, dict(store.entries)
+        self.store, self._entries = store, store.entries.as_dict()
         # The writer deletes what `value_of` does not know, in one commit: tombstones and their keys.
         kept = HEAD_KEY, LEASE_PREFIX
         self._others = {key: bytes(value) for key, value in entries.items() if key.startswith(kept)}
@@ -125,7 +125,7 @@ class Persistence:
             stored = {LEASE.unpack(value)[0] for key, value in self._others.items() if key != HEAD_KEY}
             for lease in sorted(stored | self.store.leases.keys()):
                 self._write_lease(lease)
-            old, new = self._entries, self.store.entries
+            old, new = self._entries, self.store.entries.as_dict()
             gone = filterfalse(new.__contains__, old)
             changed = compress(new, map(is_not, new.values(), map(old.get, new)))
             for number, key in enumerate([*gone, *changed], 1):
@@ -169,24 +169,24 @@ def load_store(entries: Mapping[bytes, Buffer]) -> Store:
     store = records.empty_store(bytes(entries[HEAD_KEY]))
     leases = (LEASE.unpack(value) for key, value in entries.items() if key.startswith(LEASE_PREFIX))
     store.leases = {lease: Lease(ttl) for lease, ttl in leases}
-    stored = (Reader(bytes(entries[key])).entry() for key in sorted(entries) if key.startswith(KEY_PREFIX))
-    found = {entry.key: entry for entry in stored}
-    tombstones = [bytes(value) for key, value in entries.items() if key.startswith(TOMBSTONE_PREFIX)]
-    if tombstones:
-        _drop_deleted(found, tombstones)
-    for entry in found.values():
-        store.append(entry)
+    keys = sorted(key for key in entries if key.startswith(KEY_PREFIX))
+    of_keys, of_leases = _deletions(entries, keys)
+    for key in keys:
+        entry = Reader(bytes(entries[key])).entry()
+        if entry.mod_revision >= max(of_keys.get(key, 0), of_leases.get(entry.lease, 0)):
+            store.append(entry)
     return store
 
 
-def _drop_deleted(entries: dict[bytes, Entry], tombstones: Iterable[bytes]) -> None:
-    keys = SortedKeys(entries)
-    for tombstone in tombstones:
-        for revision, (first, end, lease) in records.unpack_tombstone(tombstone):
-            if lease:
-                selected = [key for key, entry in entries.items() if entry.lease == lease]
-            else:
-                selected = keys.read(first, end)
-            for key in selected:
-                if key in entries and entries[key].mod_revision < revision:
-                    del entries[key]
+def _deletions(entries: Mapping[bytes, Buffer], keys: list[bytes]) -> tuple[dict[bytes, int], dict[int, int]]:
+    """Return the revision of the last tombstone for each of these journal keys, and for each lease."""
+    tombstones = (bytes(value) for key, value in entries.items() if key.startswith(TOMBSTONE_PREFIX))
+    of_keys: dict[bytes, int] = {}
+    of_leases: dict[int, int] = {}
+    for revision, (key, end, lease) in sorted(chain.from_iterable(map(records.unpack_tombstone, tombstones))):
+        if lease:
+            of_leases[lease] = revision
+        else:
+            last = None if end == TO_THE_END else bisect_left(keys, KEY_PREFIX + (end or key + b"\0"))
+            of_keys |= dict.fromkeys(keys[bisect_left(keys, KEY_PREFIX + key) : last], revision)
+    return of_keys, of_leases

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from aisexec.services.data.kv.bulk_events import BulkEvents, Deletions, within
+from aisexec.services.data.kv.entries import Chunk, Entries
 from aisexec.services.data.kv.history import History, size_of
-from aisexec.services.data.kv.sorted_keys import SortedKeys
-from aisexec_ipc.kv import TO_THE_END, Entry, Event
+from aisexec_ipc.kv import Entry, Event
 
-SINGLE_DELETIONS_SHARE: Final = 32
-"""If more than one in this many keys ends with a lease, a pass over all keys is quicker than finding each."""
 BUILT_EVENTS_MAX: Final = 100
 """An operation that deletes more keys than these leaves their events to `BulkEvents`."""
 PAST_VIEWS_MAX: Final = 64
-
-_VALUE, _MODIFIED, _LEASE = (itemgetter(Entry._fields.index(n)) for n in ("value", "mod_revision", "lease"))
 
 
 class Stamp(NamedTuple):
@@ -56,18 +51,19 @@ class Store:
         self._past: dict[tuple[int, int], int] = {}
         """The number of calls at the end of each recent view that has led to this store."""
         self.revision = 1
-        self.entries: dict[bytes, Entry] = {}
-        self.keys = SortedKeys()
+        self.entries = Entries()
         self.leases: dict[int, Lease] = {}
         self.history = History()
-        self.size = 0
-        """The bytes of all keys and values."""
         self._events: list[Any] = []
         """The changes of the revision that has not ended yet, each an `Event` or `Deletions`."""
         self._event_bytes = 0
-        self._has_intermediate_entries = False
         self.selections: list[Selection] = []
         """The deletions among those changes."""
+
+    @property
+    def size(self) -> int:
+        """The bytes of all keys and values."""
+        return self.entries.size
 
     @property
     def current_revision(self) -> int:
@@ -98,13 +94,13 @@ class Store:
 
     def count(self, key: bytes, end: bytes) -> int:
         """Return the number of keys in a range."""
-        return self.keys.count(key, end) if end else int(key in self.entries)
+        return self.entries.count(key, end) if end else int(self.entries.get(key) is not None)
 
     def read(self, key: bytes, end: bytes, limit: int = 0) -> list[Entry]:
         """Return the first `limit` entries of a range, or all of them."""
         if not end:
-            return [self.entries[key]] if key in self.entries else []
-        return list(map(self.entries.__getitem__, self.keys.read(key, end, limit)))
+            return [entry] if (entry := self.entries.get(key)) else []
+        return self.entries.read(key, end, limit)
 
     def read_at(self, key: bytes, end: bytes, revision: int, limit: int = 0) -> tuple[int, list[Entry]]:
         """Return `count` and `read` for an earlier revision."""
@@ -112,7 +108,7 @@ class Store:
         since = BulkEvents(self._events), self.history.since(revision + 1)
         before = {one.entry.key: one.previous for some in since for one in reversed(within(some, key, end))}
         old = [entry for entry in before.values() if entry is not None]
-        total = self.count(key, end) - len(before.keys() & self.entries.keys()) + len(old)
+        total = self.count(key, end) - sum(map(bool, map(self.entries.get, before))) + len(old)
         entries = self.read(key, end, limit + len(before) if limit > 0 else 0)
         if before:
             entries = sorted([*(entry for entry in entries if entry.key not in before), *old])
@@ -124,64 +120,45 @@ class Store:
         """Write a key. Its lease, if any, must exist."""
         previous, revision = self.entries.get(key), self.revision + 1
         if previous is None:
-            self.keys.add(key)
             entry = tuple.__new__(Entry, (key, value, revision, revision, 1, lease))
         else:
-            self._uncount(previous)
             key, _, created, _, version, _ = previous
             entry = tuple.__new__(Entry, (key, value, created, revision, version + 1, lease))
-        self._count(entry)
+        self._set(entry, previous)
         event = tuple.__new__(Event, (entry, previous))
         self._events.append(event)
         self._event_bytes += size_of(event)
 
-    def delete(self, key: bytes, end: bytes) -> list[Entry]:
+    def _set(self, entry: Entry, previous: Entry | None) -> None:
+        self.entries.put(entry)
+        if previous is not None and previous.lease in self.leases:
+            self.leases[previous.lease].keys.discard(entry.key)
+        if entry.lease in self.leases:
+            self.leases[entry.lease].keys.add(entry.key)
+
+    def delete(self, key: bytes, end: bytes) -> Deletions:
         """Delete a range, and return what it had."""
-        return self._remove(self.keys.take(key, end), Selection(key, end))
+        return self._note(self._take(key, end), Selection(key, end))
+
+    def _take(self, key: bytes, end: bytes) -> list[Chunk]:
+        chunks, leases = self.entries.take(key, end), self.leases
+        for chunk in chunks:
+            for entry in chunk.entries.values() if chunk.leases else ():
+                if entry.lease in leases:
+                    leases[entry.lease].keys.discard(entry.key)
+        return chunks
 
     def revoke(self, lease: int) -> None:
         """Delete a lease and its keys."""
-        own = self.leases.pop(lease).keys
-        if len(own) * SINGLE_DELETIONS_SHARE <= len(self.keys):
-            self._remove(map(self.keys.remove, sorted(own)), Selection(lease=lease))
-        else:
-            self._remove(self.keys.take(b"", TO_THE_END, own), Selection(lease=lease))
+        self._note(self.entries.take_lease(lease, self.leases.pop(lease).keys), Selection(lease=lease))
 
-    def _remove(self, chunks: Iterable[list[bytes]], selection: Selection) -> list[Entry]:
-        """The token waits for this, and it may get all keys. Each chunk is finished while it is in the cache.
-        """
-        keys: list[bytes] = []
-        deleted: list[Entry] = []
-        size = 0
-        for chunk in chunks:
-            entries = list(map(self.entries.pop, chunk))
-            size += sum(map(len, chunk)) + sum(map(len, map(_VALUE, entries)))
-            if not selection.lease:
-                for entry in filter(_LEASE, entries):
-                    self.leases[entry.lease].keys.discard(entry.key)
-            keys += chunk
-            deleted += entries
-        if not keys:
-            return deleted
-        if self._events and self.revision + 1 in map(_MODIFIED, deleted):
-            self._has_intermediate_entries = True
-        deletions = Deletions(self.revision + 1, keys, deleted)
-        self._events += [deletions] if len(keys) > BUILT_EVENTS_MAX else deletions.events()
-        self.size -= size
-        self._event_bytes += size
-        self.selections.append(selection)
-        return deleted
-
-    def _count(self, entry: Entry) -> None:
-        self.entries[entry.key] = entry
-        self.size += len(entry.key) + len(entry.value)
-        if entry.lease and entry.lease in self.leases:
-            self.leases[entry.lease].keys.add(entry.key)
-
-    def _uncount(self, entry: Entry) -> None:
-        self.size -= len(entry.key) + len(entry.value)
-        if entry.lease and entry.lease in self.leases:
-            self.leases[entry.lease].keys.discard(entry.key)
+    def _note(self, chunks: list[Chunk], selection: Selection) -> Deletions:
+        deletions = Deletions(self.revision + 1, chunks)
+        if chunks:
+            self._events += [deletions] if deletions.total > BUILT_EVENTS_MAX else deletions.events()
+            self._event_bytes += sum(chunk.size for chunk in chunks)
+            self.selections.append(selection)
+        return deletions
 
     def commit(self) -> Sequence[Event]:
         """End the revision if anything has changed, and return its events."""
@@ -189,14 +166,16 @@ class Store:
         events, self._events = self._events, []
         if events:
             self.revision += 1
+            puts = (one.entry for one in events if type(one) is Event and not one.is_deletion)
+            has_deleted_put = self.selections and any(self.entries.get(one.key) is not one for one in puts)
             if self.selections and Deletions in map(type, events):
                 events = BulkEvents(list(events))
-            if self._has_intermediate_entries:
+            if has_deleted_put:
                 events = list(events)
                 _hide_intermediate_entries(events)
                 self._event_bytes = sum(map(size_of, events))
             self.history.extend(self.revision, events, self._event_bytes)
-            self._event_bytes, self.selections, self._has_intermediate_entries = 0, [], False
+            self._event_bytes, self.selections = 0, []
         return events
 
     def skip_to(self, revision: int) -> None:
@@ -207,26 +186,22 @@ class Store:
 
     def append(self, entry: Entry) -> None:
         """Add a stored or transferred entry. Raises ValueError if it is repeated or lacks its lease."""
-        if entry.key in self.entries or (entry.lease and entry.lease not in self.leases):
+        if self.entries.get(entry.key) or (entry.lease and entry.lease not in self.leases):
             raise ValueError("a key is repeated, or has an unknown lease")
-        self.keys.add(entry.key)
-        self._count(entry)
+        self._set(entry, None)
 
     def copy_keys(self, other: Store) -> None:
         """Begin with the keys of an earlier store. This one has its leases, and `replay` does the rest."""
-        self.entries, self.keys, self.size = dict(other.entries), SortedKeys(other.keys), other.size
+        self.entries = other.entries.copy()
         for lease in self.leases.keys() & other.leases.keys():
             self.leases[lease].keys = set(other.leases[lease].keys)
 
     def replay(self, event: Event) -> None:
         """Repeat another node's change. Its lease may be unknown, if a later event changes the key again."""
-        key = event.entry.key
-        if (previous := self.entries.pop(key, None)) is not None:
-            self._uncount(previous)
-            self.keys.remove(key)
-        if not event.is_deletion:
-            self.keys.add(key)
-            self._count(event.entry)
+        if event.is_deletion:
+            self._take(event.entry.key, b"")
+        else:
+            self._set(event.entry, self.entries.get(event.entry.key))
 
 
 def _hide_intermediate_entries(events: list[Event]) -> None:

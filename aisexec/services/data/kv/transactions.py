@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Iterator
-from itertools import repeat
+from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
 
 from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, bytes_in
@@ -159,7 +159,8 @@ class Transaction:
             return self._put(step)
         if isinstance(step, kv.Delete):
             deleted = store.delete(step.key, step.end)
-            total, entries = len(deleted), deleted if step.wants_previous else []
+            chunks = deleted.chunks if step.wants_previous and self._has_client else []
+            total, entries = deleted.total, list(chain.from_iterable(chunk.read() for chunk in chunks))
         else:
             total, entries = self._read(step) if self._has_client else (0, [])
         return Found(store.current_revision, total, tuple(entries))

@@ -41,7 +41,7 @@ def _records(store: Store, has_keys: bool) -> Iterator[tuple[bytes, bytes]]:
     yield b"c", _COMPACTED.pack(store.history.compacted)
     yield from ((b"l", LEASE.pack(number, lease.ttl)) for number, lease in store.leases.items())
     if has_keys:
-        yield from ((b"k", pack_entry(store.entries[key])) for key in store.keys)
+        yield from ((b"k", pack_entry(store.entries[key])) for key in store.entries)
     else:
         yield b"o", b""
     yield from ((b"e", pack_event(event)) for event in store.history)

@@ -7,8 +7,9 @@ import time
 
 import pytest
 
-from aisexec.services.data.kv import history, sorted_keys, transfer
-from aisexec.services.data.kv.store import SINGLE_DELETIONS_SHARE, Lease, Stamp, Store
+from aisexec.services.data.kv import entries, history, transfer
+from aisexec.services.data.kv.bulk_events import within
+from aisexec.services.data.kv.store import Lease, Stamp, Store
 from aisexec.services.data.kv.transactions import LIMITS, LIMITS_OF_140, Transaction
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
@@ -39,14 +40,15 @@ def refusal(store, operation, limits=LIMITS):
 @pytest.mark.parametrize("seed", range(5))
 def test_old_revisions_read_like_snapshots(seed, monkeypatch):
     monkeypatch.setattr(history, "HISTORY_EVENTS_MAX", 30)
-    monkeypatch.setattr(sorted_keys, "CHUNK_KEYS_MAX", 2)
+    monkeypatch.setattr(entries, "CHUNK_KEYS_MAX", 2)
     monkeypatch.setattr("aisexec.services.data.kv.store.BUILT_EVENTS_MAX", seed)
     draw, store, snapshots = random.Random(seed), Store(), {1: {}}
     for _ in range(300):
         key, end = draw.choice(KEYS), draw.choice(ENDS)
         call(store, Put(key, draw.randbytes(3)) if draw.random() < 0.8 else Delete(key, end))
         snapshots[store.revision] = dict(store.entries)
-        assert (list(store.keys), len(store.keys)) == (sorted(store.entries), len(store.entries))
+        assert list(store.entries) == sorted(store.entries)
+        assert len(store.entries) == len(snapshots[store.revision])
         assert store.size == sum(len(one.key) + len(one.value) for one in store.entries.values())
         key, end, limit = draw.choice(KEYS), draw.choice(ENDS), draw.randrange(3)
         revision = draw.randint(max(1, store.history.compacted), store.revision)
@@ -140,9 +142,10 @@ def test_only_requests_that_cannot_write_are_reads():
     assert kv.may_write(Txn((), (), (Txn((), (), (Delete(b"b"),)),)))
 
 
-@pytest.mark.parametrize("count", [2, SINGLE_DELETIONS_SHARE])
-def test_lease_ends_with_its_present_keys_in_one_revision(count):
-    store, keys = Store(), [b"%04d" % number for number in range(3 * SINGLE_DELETIONS_SHARE)]
+@pytest.mark.parametrize("count", [2, 150])
+def test_lease_ends_with_its_present_keys_in_one_revision(count, monkeypatch):
+    monkeypatch.setattr(entries, "CHUNK_KEYS_MAX", 4)
+    store, keys = Store(), [b"%04d" % number for number in range(200)]
     store.leases[7] = Lease(5)
     for number, key in enumerate(keys):
         call(store, Put(key, lease=7 * (number <= count)))
@@ -151,7 +154,7 @@ def test_lease_ends_with_its_present_keys_in_one_revision(count):
     events, left = store.commit(), [keys[0], *keys[count + 1 :]]
     deletions = [(key, b"", 0, store.revision, 0, 0) for key in keys[1 : count + 1]]
     assert [one.entry for one in events] == deletions
-    assert (list(store.keys), sorted(store.entries), store.leases) == (left, left, {})
+    assert (list(store.entries), store.size, store.leases) == (left, 4 * len(left), {})
 
 
 def test_history_keeps_the_newest_revision_whatever_its_size(monkeypatch):
@@ -178,7 +181,7 @@ def test_transfer_carries_keys_leases_and_history_in_bounded_parts():
 
 def contents(store):
     head = store.cluster, store.stamp, store.revision, store.size, store.history.compacted
-    return head, store.entries, list(store.keys), store.leases, list(store.history), store.history._bytes
+    return head, list(store.entries.items()), store.leases, list(store.history), store.history._bytes
 
 
 def change(store, seed):
@@ -262,7 +265,7 @@ def test_cpu_time_of_a_change_does_not_grow_with_the_store():
     assert fastest[200_000] < 2 * fastest[10_000]
 
 
-def test_deletion_runs_no_python_code_for_each_key():
+def test_deletion_handles_chunks_and_not_each_key():
     def calls_for(count):
         store, watches, calls = Store(), Watches(lambda caller, result: None), []
         watches.add(Caller(1, 1), kv.Watch(b"0", b"a"), (), 1)
@@ -277,4 +280,31 @@ def test_deletion_runs_no_python_code_for_each_key():
             sys.setprofile(before)
         return len(calls)
 
-    assert calls_for(10_000) < 1000
+    assert calls_for(10_000) < 2000
+
+
+@pytest.mark.parametrize("key", KEYS)
+def test_events_of_a_large_deletion_are_selected_like_single_ones(key, monkeypatch):
+    monkeypatch.setattr(entries, "CHUNK_KEYS_MAX", 3)
+    monkeypatch.setattr("aisexec.services.data.kv.store.BUILT_EVENTS_MAX", 0)
+    store = Store()
+    call(store, Txn((), tuple(map(Put, KEYS))))
+    call(store, Txn((), (Put(b"0"), Delete(b"a\0", kv.TO_THE_END), Delete(b"a"))))
+    events = store.history.since(3)
+    assert [one.entry.key for one in events] == [b"0", *KEYS[1:], b"a"]
+    assert list(reversed(events)) == list(events)[::-1]
+    for end in ENDS:
+        found, wanted = within(events, key, end), within(list(events), key, end)
+        assert (list(found), len(found)) == (wanted, len(wanted))
+        assert list(found.without_previous()) == [(one.entry, None) for one in wanted]
+
+
+def test_chunks_that_deletions_have_thinned_are_joined(monkeypatch):
+    monkeypatch.setattr(entries, "CHUNK_KEYS_MAX", 32)
+    store, keys = Store(), [b"%03d" % number for number in range(640)]
+    for key in keys:
+        call(store, Put(key))
+    for key in sorted(set(keys) - set(keys[::16])):
+        call(store, Delete(key))
+    assert [entry.key for entry in store.read(b"0", kv.TO_THE_END)] == keys[::16]
+    assert len(store.entries._chunks) <= 10
