@@ -130,10 +130,16 @@ class Background:
     def add(self, member: Member, on_progress: OnProgress | None = None) -> None:
         """Call a member from now on."""
         with self._changing:
-            self._members[member] = on_progress
+            # With gevent, a timeout can interrupt `start` although the thread runs.  The caller then gets no
+            # lease, so it must not have become a member.
             if not self._is_running:
-                threading.Thread(target=self._run, name="libais.kv.timers", daemon=True).start()
                 self._is_running = True
+                try:
+                    threading.Thread(target=self._run, name="libais.kv.timers", daemon=True).start()
+                except RuntimeError:
+                    self._is_running = False
+                    raise
+            self._members[member] = on_progress
 
     def remove(self, member: Member) -> None:
         """Stop calling a member."""

@@ -301,6 +301,8 @@ class Handle(WaitingHandle[Lost]):
         """Each open resource serves one lock at a time, and is here in between."""
         self._numbers = itertools.count(1)
         self._locks: dict[int, Lock] = {}
+        self._abandoned: set[int] = set()
+        """The locks that the program has given up, and that another thread has yet to release."""
         self._values: LeaderValues | None = None
         self._seen: deque[Lost] = deque()
         """Events that `Lock.lost` has read and that the program has not yet received."""
@@ -353,6 +355,7 @@ class Handle(WaitingHandle[Lost]):
         # Another thread may read the notice of the loss before this one has read the grant.
         self._locks[lock.id] = lock
         try:
+            self._unlock_abandoned()
             outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, _wait_for)
             lock.number, status = outcome.number, outcome.status
         except TimedOutError:
@@ -380,9 +383,15 @@ class Handle(WaitingHandle[Lost]):
         def request() -> None:
             lock._resource = self._open(lock.name)
             self._locks[lock.id] = lock
+            self._unlock_abandoned()
             self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
 
-        notice = await waiters.acquire(lock.id, request, lambda: self._withdraw(lock), self._read_notices)
+        try:
+            notice = await waiters.acquire(lock.id, request, lambda: self._withdraw(lock), self._read_notices)
+        except BaseException:
+            if lock.id in self._locks:
+                self._abandoned.add(lock.id)
+            raise
         if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
             lock.number = notice.number
             return lock
@@ -480,7 +489,8 @@ class Handle(WaitingHandle[Lost]):
     def _unlock(self, number: int) -> None:
         try:
             self._request_unlock(number)
-        except (deadline.Expired, TryAgainError):
+        except BaseException:
+            self._abandoned.add(number)
             in_thread(lambda: self._unlock_eventually(number))  # no program could release the lock now
             raise
 
@@ -494,6 +504,12 @@ class Handle(WaitingHandle[Lost]):
         request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
         with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # the lock is already lost
             self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
+        self._abandoned.discard(number)
+
+    def _unlock_abandoned(self) -> None:
+        """Precede a lock request, which would otherwise be a deadlock with its owner's abandoned lock."""
+        for number in self._abandoned.copy():
+            self._request_unlock(number)
 
     def lease_left(self) -> float:
         """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
