@@ -1,13 +1,20 @@
 """The Python library in programs with greenlets and cancelled tasks."""
 
 import asyncio
+import os
+import select
 import sys
+import threading
+from pathlib import Path
 
 import pytest
 
 import libais
+from aisexec.services.data.lck.limits import LCK_LISTED_MAX
 from aisexec_tools.testing import dev_node
-from libais import msg
+from libais import lck, msg
+from libais.errors import TryAgainError
+from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
 
@@ -102,3 +109,162 @@ def test_job_that_cannot_be_returned_goes_to_the_next_get(node, monkeypatch):
             queue.get(TIMEOUT)
         monkeypatch.undo()
         assert queue.get(0).deliveries == 1
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.timeout(300)
+def test_threads_greenlets_and_tasks_under_interruptions(node, tmp_path):
+    program = Path(__file__).with_name("stress_client.py")
+    styles = "threads", "greenlets", "tasks"
+    clients = [node.popen([sys.executable, program, style, "4", tmp_path]) for style in styles]
+    try:
+        assert [client.wait() for client in clients] == [0, 0, 0]
+    finally:
+        for client in clients:
+            client.kill()
+
+
+async def until_waiting(handle, name, count):
+    async with asyncio.timeout(TIMEOUT):
+        while sum(one.waits and one.name == name for one in handle.taken()) != count:
+            await asyncio.sleep(0.01)
+
+
+def shared_memory(cluster):
+    """Return the size of the rings that a connection's daemon has made for this process."""
+    daemon = cluster._session.locks.current().executive_pid
+    return sum(file.stat().st_size for file in Path("/dev/shm").glob(f"qb-{daemon}-{os.getpid()}-*/*"))
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("call", ["lock", "leader", "aexclusive", "ashared", "aleader"])
+def test_waiting_task_needs_no_thread_and_leaves_nothing_when_cancelled(node, call):
+    async def main(handle):
+        async def take():
+            async with getattr(cluster if call in ("lock", "leader") else handle, call)(call):
+                pass
+
+        async with libais.aconnect(timeout=TIMEOUT) as cluster:
+            threads = threading.active_count()
+            with handle.exclusive(call):
+                tasks = [asyncio.create_task(take()) for _ in range(40)]
+                await until_waiting(handle, call.encode(), 40)
+                assert threading.active_count() <= threads + 2
+                for task in tasks[20:]:
+                    task.cancel()
+                await until_waiting(handle, call.encode(), 20)
+            tasks[0].cancel()  # its grant is on the way
+            await asyncio.gather(*tasks[1:20])
+            handle.exclusive(call, TIMEOUT).release()
+
+    with node.selected(), lck.Handle(retry_for=TIMEOUT) as handle:
+        asyncio.run(main(handle))
+
+
+@pytest.mark.tier("ci")
+def test_errors_of_a_waiting_task(node):
+    async def main(handle):
+        async with libais.aconnect(timeout=TIMEOUT) as cluster:
+            async with cluster.lock("errors"):
+                with pytest.raises(lck.DeadlockError):
+                    await cluster.lock("errors")
+                for seconds in 0, 0.05:
+                    with pytest.raises(lck.LockedError):
+                        await handle.aexclusive("errors", seconds)
+                with pytest.raises(TimeoutError), libais.timeout(0.05):
+                    await handle.aexclusive("errors")
+            async with handle.aexclusive("errors", TIMEOUT):
+                with pytest.raises(TimeoutError):
+                    await cluster.lock("errors", 0.05)
+                waiter = asyncio.ensure_future(cluster.lock("errors"))
+                await until_waiting(handle, b"errors", 1)
+                node.restart()
+                await (await asyncio.wait_for(waiter, TIMEOUT)).arelease()
+
+    with node.selected(), lck.Handle(retry_for=TIMEOUT) as handle:
+        asyncio.run(main(handle))
+
+
+@pytest.mark.tier("ci")
+def test_waiting_task_hides_no_loss_from_the_descriptor_of_its_handle(node):
+    async def main(handle):
+        with handle.exclusive("busy"), handle.exclusive("revoked") as revoked:
+            waiter = asyncio.create_task(asyncio.wait_for(take(), TIMEOUT))
+            await until_waiting(handle, b"busy", 1)
+            handle.free("revoked", 1, os.getpid())
+            wait_until(lambda: handle._seen, TIMEOUT, "the notice")
+            assert select.select([handle], [], [], TIMEOUT)[0]
+        await waiter
+        assert select.select([handle], [], [], TIMEOUT)[0]
+        assert list(handle.events(0)) == [lck.Lost(revoked)]
+
+    async def take():
+        async with handle.aexclusive("busy"):
+            pass
+
+    with node.selected(), lck.Handle(retry_for=TIMEOUT) as handle:
+        asyncio.run(main(handle))
+
+
+@pytest.mark.tier("ci")
+def test_client_with_store_watch_and_queue_takes_4_mb_and_carries_the_largest_messages(node):
+    data = os.urandom(1_000_000)
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
+        watch, queue = cluster.kv.watch("large"), cluster.queue("large")
+        cluster.kv.put("large", data)
+        asyncio.run(cluster.kv.aput("large", data))
+        queue.put(data)
+        assert cluster.kv.get("large").value == watch.get(TIMEOUT).entry.value == data
+        assert queue.get(TIMEOUT).data == data
+        assert 2_000_000 < shared_memory(cluster) <= 4_000_000
+
+
+@pytest.mark.tier("ci")
+def test_full_page_of_the_lock_table_fits_the_ring(node):
+    with node.selected(), lck.Handle(retry_for=TIMEOUT) as handle:
+        names = {handle.exclusive(f"{number:0255}").name for number in range(LCK_LISTED_MAX + 1)}
+        assert {one.name for one in handle.taken()} >= names
+
+
+@pytest.mark.tier("ci")
+def test_release_that_the_daemon_does_not_take_follows_later(node, monkeypatch):
+    def refuse(*request):
+        raise TryAgainError("the send queue is full")
+
+    with node.selected(), lck.Handle(retry_for=0) as handle, lck.Handle() as other:
+        lock = handle.exclusive("refused")
+        monkeypatch.setattr(handle, "_request", refuse)
+        with pytest.raises(TryAgainError):
+            lock.release()
+        monkeypatch.undo()
+        other.exclusive("refused", TIMEOUT).release()
+
+
+@pytest.mark.tier("ci")
+def test_next_request_does_not_overtake_an_interrupted_release(node, monkeypatch):
+    def interrupt(*request):
+        raise KeyboardInterrupt
+
+    with node.selected(), lck.Handle(retry_for=TIMEOUT) as handle:
+        lock = handle.exclusive("overtaken")
+        with monkeypatch.context() as patch:
+            patch.setattr(lck, "in_thread", lambda call: None)  # the thread has not run yet
+            patch.setattr(handle, "_request", interrupt)
+            with pytest.raises(KeyboardInterrupt):
+                lock.release()
+        assert handle.exclusive("overtaken", TIMEOUT).number > lock.number
+
+
+@pytest.mark.tier("ci")
+def test_lease_of_an_interrupted_call_is_not_renewed(node, monkeypatch):
+    def interrupt(thread):
+        start(thread)
+        raise KeyboardInterrupt
+
+    start = threading.Thread.start
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
+        monkeypatch.setattr(threading.Thread, "start", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            cluster.kv.lease(60)
+        monkeypatch.undo()
+        assert not cluster.kv._background._members
