@@ -6,11 +6,15 @@ import asyncio
 import random
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
 import libais
 from aisexec_ipc import kv as wire
+from aisexec_ipc.client import connect
+from aisexec_ipc.kv_codec import Assembler, pack_call
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_tools.testing import dev_node
 from libais import kv
 from tests.conftest import need
@@ -63,6 +67,17 @@ def test_pipeline_keeps_the_order_of_long_and_short_requests(store):
         pipeline.send(wire.Put(b"k", FIRST))
         read = pipeline.send(wire.Range(b"k"))
         answer = next(one for one in pipeline.events() if one.call == read)
+    assert answer.result.entries[0].value == FIRST
+
+
+def test_answers_fit_the_smallest_ring(store):
+    store.put("k", FIRST)
+    assembler, answer = Assembler(), None
+    with closing(connect(wire.SERVICE_NAME, max_msg_size=MESSAGE_SIZE_MIN)) as connection:
+        connection.send(pack_call(1, wire.Range(b"k")))
+        while answer is None:
+            assert connection.wait_event(TIMEOUT)
+            answer = assembler.feed(connection.take_event())
     assert answer.result.entries[0].value == FIRST
 
 

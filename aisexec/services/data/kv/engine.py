@@ -92,7 +92,7 @@ class KeyValueSocket(Service):
         return self._clients.calls.pipelines.take_recent()
 
     def on_connected(self, client: Client) -> None:
-        self._clients.calls.pipelines.add(client)
+        self._clients.add(client)
 
     def on_disconnected(self, client: Client) -> None:
         self._clients.forget(client.id)
