@@ -170,8 +170,8 @@ class Replica:
             case kv.ListLeases():
                 return Outcome(kv.Leases(tuple(sorted(store.leases))))
         assert isinstance(request, kv.Status)
-        keys, compacted = len(store.entries), max(0, store.history.compacted)
-        return Outcome(kv.Size(keys, store.size, store.stamp.calls, compacted, self.coordinator))
+        count, compacted = len(store.entries), max(0, store.history.compacted)
+        return Outcome(kv.Size(count, store.size, store.stamp.calls, compacted, self.coordinator))
 
     def _failure(self, error: Error) -> Failure:
         return Failure(error, self.store.history.compacted if error is Error.COMPACTED else 0)
