@@ -69,25 +69,52 @@ def corosync_conf(count):
 
 
 class Watcher:
-    """One watch of the ConfigMaps. It never reconnects, so it misses objects if the API server ends it."""
+    """Watches the ConfigMaps, and records as an error every end of the watch but one kind.
+
+    kube-apiserver ends a watch that is too slow for a burst of events, and counts that. The watcher resumes.
+    """
 
     def __init__(self, api):
         self.names, self.errors = [], []
-        self._sock = api.watch(CONFIG_MAPS, api.call(f"{CONFIG_MAPS}?limit=1")["metadata"]["resourceVersion"])
+        self._api, self._is_closed, self._lock = api, False, threading.Lock()
+        self._too_slow = self._count_too_slow()
+        self._version = api.call(f"{CONFIG_MAPS}?limit=1")["metadata"]["resourceVersion"]
+        self._sock = api.watch(CONFIG_MAPS, self._version)
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
 
+    def _count_too_slow(self):
+        metrics = self._api.attempt("/metrics", timeout=TIMEOUT) or b""
+        found = re.search(rb'^apiserver_terminated_watchers_total{.*"configmaps".*} (\d+)', metrics, re.M)
+        return int(found[1]) if found else 0
+
     def _run(self):
+        while True:
+            self._read()
+            with self._lock:
+                if self._is_closed:
+                    return
+                if self.errors or (too_slow := self._count_too_slow()) <= self._too_slow:
+                    self.errors.append("the watch has ended")
+                    return
+                print("kube-apiserver has ended a slow watch")
+                self._too_slow = too_slow
+                self._sock.close()
+                self._sock = self._api.watch(CONFIG_MAPS, self._version)
+
+    def _read(self):
         with suppress(OSError, ValueError), self._sock.makefile("rb") as lines:
             for event in map(json.loads, lines):
+                if event["type"] == "ERROR":
+                    self.errors.append(event["object"])
+                    return
+                self._version = event["object"]["metadata"]["resourceVersion"]
                 if event["type"] == "ADDED":
                     self.names.append(event["object"]["metadata"]["name"])
-                elif event["type"] == "ERROR":
-                    self.errors.append(event["object"])
-        self.errors.append("the watch has ended")
 
     def close(self):
-        with suppress(OSError):
+        with self._lock, suppress(OSError):
+            self._is_closed = True
             socket.socket.shutdown(self._sock, socket.SHUT_RDWR)  # the reader still uses the TLS layer
         self._thread.join()
         self._sock.close()

@@ -45,6 +45,7 @@ def plane(request, tmp_path_factory):
 def survives(plane, lost=None):
     """Check a fault under writes to all nodes, and then bring the node `lost` back."""
     survivors = [nodeid for nodeid in plane.apis if nodeid != lost]
+    logged = {nodeid: len(plane.log(nodeid, API_SERVER)) for nodeid in survivors}
     with ExitStack() as stack:
         watchers = [stack.enter_context(closing(Watcher(plane.apis[nodeid]))) for nodeid in survivors]
         with ExitStack() as writing:
@@ -68,6 +69,8 @@ def survives(plane, lost=None):
             plane.wait(lambda w=watcher: w.errors or accepted <= set(w.names), "the watcher sees all objects")
             assert not watcher.errors
             assert len(watcher.names) == len(set(watcher.names))
+    for nodeid, start in logged.items():
+        assert "watch chan error" not in plane.log(nodeid, API_SERVER)[start:]
     plane.accepted |= accepted
     if lost:
         plane.switch_on(lost)
