@@ -103,7 +103,7 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
         return not (history.fences_broken or lacks_required_fence(history, members))
     if history.votes is not None and (history.votes.two_node or history.votes.unlisted):
         return False
-    if _has_had_maintenance(history):
+    if _has_had_maintenance(history) or _began_with_doubt(history):
         return False
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
     with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
@@ -115,6 +115,26 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
 def lacks_required_fence(history: History, members: Collection[int]) -> bool:
     """Return True if fencing is required, and an absent node may be in maintenance and so is not fenced."""
     return history.requires_fence and _has_had_maintenance(history, weights(history).keys() - members)
+
+
+def _began_with_doubt(history: History) -> bool:
+    """Return True if the first ring that lasted had a restarted member, and no lasting ring had all nodes.
+
+    That member has a ring id but no charter, as if its ledger file were lost. By rule EMPTY the cluster is
+    then not new.
+    """
+    indexed = index(history)
+    tenures = [one for own in indexed.tenures.values() for one in own if may_have_quorum(history, one)]
+    lasting = [
+        one
+        for one in tenures
+        if one.synchronised_at is not None
+        and one.synchronised_at + TERM_TIME <= min(one.left_at, indexed.until(one.incarnation))
+    ]
+    if not lasting or any(set(one.members) >= weights(history).keys() for one in lasting):
+        return False
+    first = min(lasting, key=lambda one: one.at).ring
+    return any(one.incarnation[1] for one in lasting if one.ring == first)
 
 
 def _latecomers(history: History, members: Collection[int]) -> set[int]:
