@@ -18,7 +18,8 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "aisexec_tools"
 BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
-        "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "state_keys", "votes",
+        "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "limits", "state_keys",
+        "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""
@@ -123,6 +124,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_guard.addresses",
         "aisexec_guard.identity",
         "aisexec_guard.netlink",
+        "aisexec_ipc.state_keys",
         "aisexec_ipc.votes",
         "aisexec.exit_codes",
         "aisexec.icmap",
@@ -151,7 +153,6 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services",
         "aisexec.totem",
         "aisexec.turn",
-        "aisexec_ipc.limits",
         "aisexec_ipc.ringset",
         "aisexec_ipc.server",
         *SHARED,
