@@ -43,6 +43,25 @@ class Deletions(NamedTuple):
                 chunks[place] = Chunk(chunks[place].read(start, stop))
         return self._replace(chunks=[chunk for chunk in chunks if chunk.keys])
 
+    def split_at(self, keys: list[bytes]) -> Iterator[Event | Deletions]:
+        """Yield the same deletions in their order, with a single event for each of these sorted keys."""
+        run: list[Chunk] = []
+        for chunk in self.chunks:
+            start, own = 0, chunk.keys
+            for key in keys[bisect_left(keys, own[0]) : bisect_right(keys, own[-1])]:
+                place = bisect_left(own, key)
+                if own[place] == key:
+                    if start < place:
+                        run.append(Chunk(chunk.read(start, place)))
+                    if run:
+                        yield self._replace(chunks=run)
+                    yield from self._replace(chunks=[Chunk(chunk.read(place, place + 1))]).events()
+                    run, start = [], place + 1
+            if start < len(own):
+                run.append(Chunk(chunk.read(start, len(own))) if start else chunk)
+        if run:
+            yield self._replace(chunks=run)
+
 
 def _first_key(chunk: Chunk) -> bytes:
     return chunk.keys[0]

@@ -11,7 +11,7 @@ from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, Answers, bytes_in
 from aisexec.services.data.kv.calls import Call, Calls
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
-from aisexec.services.data.kv.watches import Caller, Watches
+from aisexec.services.data.kv.watches import Caller, Watches, batches
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Failure, Header, Result
 
@@ -155,8 +155,8 @@ class Clients:
         if store.cluster != header.cluster or not history.compacted - 1 <= header.revision <= store.revision:
             self.end_watches(Error.NO_QUORUM)
             return
-        for revision, events in history.revisions_since(header.revision + 1):
-            outcome = Outcome(kv.Done(), events)
+        for events in batches(history.since(header.revision + 1)):
+            outcome, revision = Outcome(kv.Done(), events), events[-1].entry.mod_revision
             self.hold(Uncommitted(position, header._replace(revision=revision), outcome, None, 0))
 
     def end_watches(self, error: Error) -> None:

@@ -162,18 +162,17 @@ class Store:
 
     def commit(self) -> Sequence[Event]:
         """End the revision if anything has changed, and return its events."""
-        events: Sequence[Event]
-        events, self._events = self._events, []
-        if events:
+        parts: list[Any] = self._events
+        self._events = []
+        events: Sequence[Event] = parts
+        if parts:
             self.revision += 1
-            puts = (one.entry for one in events if type(one) is Event and not one.is_deletion)
-            has_deleted_put = self.selections and any(self.entries.get(one.key) is not one for one in puts)
-            if self.selections and Deletions in map(type, events):
-                events = BulkEvents(list(events))
-            if has_deleted_put:
-                events = list(events)
-                _hide_intermediate_entries(events)
-                self._event_bytes = sum(map(size_of, events))
+            if self.selections:
+                puts = (one.entry for one in parts if type(one) is Event and not one.is_deletion)
+                if deleted_puts := {one.key for one in puts if self.entries.get(one.key) is not one}:
+                    parts = _hide_intermediate_entries(parts, sorted(deleted_puts))
+                    self._event_bytes = sum(map(_size_of_part, parts))
+                events = BulkEvents(parts) if Deletions in map(type, parts) else parts
             self.history.extend(self.revision, events, self._event_bytes)
             self._event_bytes, self.selections = 0, []
         return events
@@ -204,10 +203,19 @@ class Store:
             self._set(event.entry, self.entries.get(event.entry.key))
 
 
-def _hide_intermediate_entries(events: list[Event]) -> None:
+def _size_of_part(part: Event | Deletions) -> int:
+    return sum(chunk.size for chunk in part.chunks) if isinstance(part, Deletions) else size_of(part)
+
+
+def _hide_intermediate_entries(parts: list[Any], keys: list[bytes]) -> list[Any]:
     """If a revision puts and then deletes a key, give the deletion the entry from before it, as etcd does."""
+    parts = [
+        one for part in parts for one in (part.split_at(keys) if isinstance(part, Deletions) else [part])
+    ]
     before: dict[bytes, Entry | None] = {}
-    for place, event in enumerate(events):
-        previous = before.setdefault(event.entry.key, event.previous)
-        if previous is not event.previous and event.is_deletion:
-            events[place] = Event(event.entry, previous)
+    for place, event in enumerate(parts):
+        if isinstance(event, Event):
+            previous = before.setdefault(event.entry.key, event.previous)
+            if previous is not event.previous and event.is_deletion:
+                parts[place] = Event(event.entry, previous)
+    return parts

@@ -49,7 +49,7 @@ class Watches:
         if isinstance(missed, BulkEvents):
             self._tell_bulk([caller], missed, revision)
             return
-        for batch in _batches(missed):
+        for batch in batches(missed):
             self._tell([caller], _versions(batch), range(len(batch)), revision)
 
     def remove(self, caller: Caller) -> None:
@@ -76,7 +76,7 @@ class Watches:
             self._answer(caller, failure)
 
     def publish(self, events: Sequence[Event], revision: int) -> None:
-        """Send the events of one revision."""
+        """Send the events of one or more whole revisions, of which `revision` is the last."""
         if not self._watches:
             return
         if isinstance(events, BulkEvents):
@@ -113,21 +113,27 @@ class Watches:
 
     def _tell(self, to: Iterable[Caller], versions: Versions, places: Sequence[int], revision: int) -> None:
         """Send the events at these places. Watches that want the same version share one answer."""
-        made: dict[bool, Changes] = {}
+        made: dict[tuple[bool, int], Changes] = {}
         for caller in to:
             watch = self._watches[caller]
             if revision >= watch.revision:
-                wanted = watch.wants_previous
+                events = versions[watch.wants_previous]
+                first = 0
+                if events[places[0]].entry.mod_revision < watch.revision:
+                    first = bisect_left(places, watch.revision, key=lambda at: events[at].entry.mod_revision)
+                wanted = watch.wants_previous, first
                 if wanted not in made:
-                    made[wanted] = Changes(tuple(map(versions[wanted].__getitem__, places)))
-                self._answer(caller, made[wanted])
+                    made[wanted] = Changes(tuple(map(events.__getitem__, places[first:])))
+                if made[wanted].events:
+                    self._answer(caller, made[wanted])
 
 
 def _versions(events: Sequence[Event]) -> Versions:
     return [tuple.__new__(Event, (event.entry, None)) for event in events], events
 
 
-def _batches(events: Sequence[Event]) -> Iterator[list[Event]]:
+def batches(events: Sequence[Event]) -> Iterator[list[Event]]:
+    """Yield old events in groups of whole revisions, so that a watch gets few answers for them."""
     batch: list[Event] = []
     size = 0
     for _, of_revision in groupby(events, lambda event: event.entry.mod_revision):
