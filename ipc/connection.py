@@ -64,6 +64,8 @@ class Connection:
     ) -> None:
         self.service = service
         self.max_msg_size = max_msg_size
+        self.has_small_response_ring = rings.response.max_msg_size < max_msg_size
+        """False with a daemon of release 1.4.0, which ignores the requested ring sizes."""
         self.waiter = waiter
         self.server_pid = _peer_pid(sock)
         self._sock = sock

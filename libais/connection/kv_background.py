@@ -65,8 +65,9 @@ class Dispatcher:
         number = next(self._pipeline._numbers)
         self._receivers[number] = receiver, False
         try:
-            for pause in self._pipeline._sending(number, request, end):
-                await asyncio.sleep(pause)
+            with contextlib.closing(self._pipeline._sending(number, request, end)) as pauses:
+                for pause in pauses:
+                    await asyncio.sleep(pause)
         except BaseException:
             self._receivers.pop(number, None)
             raise

@@ -6,6 +6,7 @@ import contextlib
 import functools
 import threading
 from collections import deque
+from collections.abc import Sequence
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Answer, Error, Event, Failure
@@ -189,7 +190,7 @@ class Watch(Source[Event]):
         self._next = self._next or header.revision + 1
         self._cluster, self._is_confirmed = header.cluster, True
 
-    def _on_events(self, events: tuple[Event, ...]) -> None:
+    def _on_events(self, events: Sequence[Event]) -> None:
         self._unread += events
         self._unread_bytes += sum(map(_size_of, events))
         self._next = events[-1].entry.mod_revision + 1

@@ -5,13 +5,16 @@ from __future__ import annotations
 import errno
 import itertools
 import struct
+import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from aisexec_ipc import deadline, kv
-from aisexec_ipc.kv import Answer, Failure, Request
+from aisexec_ipc.kv import Answer, Error, Failure, Request
 from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
+from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
+from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import Waiter
 from libais._common.handle import ServiceHandle
 from libais.errors import (
@@ -38,6 +41,7 @@ class Pipeline(ServiceHandle[Answer]):
     """
 
     _prefix = "kv"
+    _ring_sizes = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
 
     def __init__(
         self,
@@ -50,6 +54,8 @@ class Pipeline(ServiceHandle[Answer]):
         self.on_answer = on_answer
         self._numbers = itertools.count(1)
         self._assembler = Assembler()
+        self._sending_parts = threading.Lock()
+        """The daemon keeps one incomplete request of a connection.  Nothing blocks on this lock."""
         super().__init__(kv.SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     def send(self, request: Request) -> int:
@@ -62,16 +68,33 @@ class Pipeline(ServiceHandle[Answer]):
         return number
 
     def _send(self, number: int, request: Request, end: float | None = None) -> None:
-        for pause in self._sending(number, request, end):
-            self._waiter.sleep(pause)
+        pauses = self._sending(number, request, end)
+        try:
+            for pause in pauses:
+                self._waiter.sleep(pause)
+        finally:
+            pauses.close()
 
-    def _sending(self, number: int, request: Request, end: float | None) -> Iterator[float]:
+    def _sending(self, number: int, request: Request, end: float | None) -> Generator[float, None, None]:
         """Send a request, and yield a pause whenever the ring is full, until the monotonic time `end`.
 
         Without an `end`, only the later parts of a long request wait.  The daemon drops an incomplete one.
+        The caller must close the generator, so that the next long request can begin.
         """
+        has_turn = False
         try:
-            for part in split_call(pack_call(number, request), self._connection.max_msg_size):
+            parts = split_call(pack_call(number, request), self._connection.max_msg_size)
+            if len(parts) > 1:
+                if not self._connection.has_small_response_ring:  # release 1.4.0 takes no parts
+                    raise kv.RefusedError(Error.TOO_LARGE_FOR_MEMBER)
+                pause = RING_FULL_PAUSE
+                while not (has_turn := self._sending_parts.acquire(False)):
+                    if end is None or time.monotonic() >= end:
+                        raise OSError(errno.EAGAIN, "another long request is being sent: try again")
+                    deadline.check()
+                    yield pause
+                    pause = min(2 * pause, RETRY_PAUSE_MAX)
+            for part in parts:
                 pause = RING_FULL_PAUSE
                 while True:
                     try:
@@ -94,6 +117,9 @@ class Pipeline(ServiceHandle[Answer]):
                 raise with_builtin(TryAgainError(describe(request), advice=error.strerror)) from None
             # The request may be in the ring, where the daemon could read it before it exited.
             raise unanswered(request, LibraryError, CONNECTION_LOST) from None
+        finally:
+            if has_turn:
+                self._sending_parts.release()
 
     def _decode(self, message: bytes) -> Answer | None:
         try:

@@ -17,6 +17,7 @@ from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_tools.testing import dev_node
 from libais import kv
+from libais.errors import TooBigError
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -60,6 +61,56 @@ def test_threads_and_tasks_write_long_values_at_once(store):
         list(threads.map(lambda number: store.put(f"t{number}", FIRST), range(4)))
     asyncio.run(write())
     assert [entry.value for entry in store.list().entries] == [SECOND] * 4 + [FIRST] * 4
+
+
+def test_task_that_is_cancelled_halfway_lets_the_next_one_send(store):
+    async def write():
+        await store.aput("k", "connected")
+        tasks = [asyncio.create_task(store.aput("k", FIRST)) for _ in range(45)]
+        await asyncio.sleep(0)
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        await store.aput("l", SECOND)
+
+    asyncio.run(write())
+    assert store.get("l").value == SECOND
+
+
+def test_daemon_that_ignores_ring_sizes_gets_no_parts(node, monkeypatch):
+    """Without the mark, this daemon answers the handshake as release 1.4.0 does."""
+    monkeypatch.setattr("aisexec_ipc.ring_sizes.MARK", 24)
+    with node.selected(), libais.connect(timeout=TIMEOUT) as cluster:
+        cluster.kv.put("k", FIRST[:999_000])
+        with pytest.raises(TooBigError, match="while a node runs release"):
+            cluster.kv.put("k", FIRST)
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_gateway_sends_parts_only_to_a_daemon_that_takes_them(node, monkeypatch, is_old):
+    gevent = pytest.importorskip("gevent")
+    from aisexec_tools.gateway.errors import CallError
+    from aisexec_tools.gateway.store import Store
+
+    if is_old:
+        monkeypatch.setattr("aisexec_ipc.ring_sizes.MARK", 24)
+    store, answer = Store(), gevent.event.AsyncResult()
+
+    def serve():
+        with node.selected():  # a new greenlet does not inherit the selection
+            store.run()
+
+    running = gevent.spawn(serve)
+    try:
+        assert store.serves.wait(TIMEOUT)
+        if is_old:
+            with pytest.raises(CallError):
+                store.call(wire.Put(b"k", FIRST), answer.set)
+        else:
+            store.call(wire.Put(b"k", FIRST), answer.set)
+            assert not isinstance(answer.get(timeout=TIMEOUT).result, wire.Failure)
+    finally:
+        running.kill()
 
 
 def test_pipeline_keeps_the_order_of_long_and_short_requests(store):

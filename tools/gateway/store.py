@@ -16,6 +16,8 @@ from aisexec_ipc import kv
 from aisexec_ipc.client import Connection, IpcError, connect
 from aisexec_ipc.kv import Answer, Error, Failure
 from aisexec_ipc.kv_codec import Assembler, pack_call, split_call
+from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN
+from aisexec_ipc.ring_sizes import RingSizes
 from aisexec_ipc.waiting import GeventWaiter
 from aisexec_tools.gateway.errors import OF_STORE, TOO_MANY_REQUESTS, CallError
 from aisexec_tools.gateway.log import log
@@ -28,6 +30,8 @@ PROBE_INTERVAL: Final = 2.0
 """While there are watches but no calls, the daemon is asked this often, so that a hang ends the watches."""
 BYTES_PER_TURN: Final = 256 * 1024
 """After reading this much from the daemon, the gateway lets its clients' connections send."""
+RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
+"""The store sends no responses. A daemon that ignores these sizes runs release 1.4.0, and takes no parts."""
 
 Callback: TypeAlias = Callable[[Answer], None]
 """It runs in the greenlet that reads all answers, so it must not block."""
@@ -46,7 +50,7 @@ class Store:
     """Sends calls and passes on their answers. A call is never sent twice."""
 
     def __init__(self) -> None:
-        self._is_connected = False
+        self._is_connected = self._takes_parts = False
         self.serves, self.is_lost = Event(), Event()
         """The first is set once a daemon has served a call. The second replaces it when that one is gone."""
         self._last_number = 0
@@ -79,6 +83,8 @@ class Store:
             message = pack_call(number, request)
         except kv.RefusedError as refusal:
             raise CallError(OF_STORE[refusal.error]) from None
+        if len(message) > MESSAGE_SIZE and not self._takes_parts:
+            raise CallError(OF_STORE[Error.TOO_LARGE_FOR_MEMBER])
         self._pending[number] = Pending(callback, time.monotonic(), len(message), type(request) is kv.Watch)
         self._pending_bytes += len(message)
         self._unsent.append(message)
@@ -90,7 +96,9 @@ class Store:
         logged = ""
         while True:
             try:
-                connection = connect(kv.SERVICE_NAME, timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter())
+                connection = connect(
+                    kv.SERVICE_NAME, ring_sizes=RING_SIZES, timeout=kv.CALL_TIMEOUT, waiter=GeventWaiter()
+                )
             except IpcError as error:
                 if str(error) != logged:
                     logged = str(error)
@@ -105,7 +113,7 @@ class Store:
 
     def _serve(self, connection: Connection) -> str:
         """Use a connection until it fails, and return the reason."""
-        self._is_connected = True
+        self._is_connected, self._takes_parts = True, connection.has_small_response_ring
         jobs = [gevent.spawn(_until_lost, job, connection) for job in (self._send, self._read, self._probe)]
         self._check_service(is_first=True)
         try:

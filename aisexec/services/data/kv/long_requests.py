@@ -13,21 +13,25 @@ from aisexec_ipc.kv_codec import ENCODED_BYTES_MAX
 from aisexec_ipc.layouts.calls import BadMessageError
 
 INCOMPLETE_MAX: Final = 40
-"""The requests of all clients whose last part has not arrived. Together they have about 64 MiB at most."""
+"""The clients with a request whose last part has not arrived. These have about 64 MiB at most."""
 
 
 class _Incomplete(NamedTuple):
+    caller: Caller
     total: int
     body: bytearray
     expiry: Alarm
 
 
 class LongRequests:
-    """The incomplete requests. Only a last part is answered, so a client may abandon one without a word."""
+    """The incomplete request of each client.
+
+    Only a last part is answered, so a client may abandon a request without a word. Its next one replaces it.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._incomplete: dict[Caller, _Incomplete] = {}
+        self._incomplete: dict[int, _Incomplete] = {}
 
     def __len__(self) -> int:
         return len(self._incomplete)
@@ -35,16 +39,18 @@ class LongRequests:
     def take(self, caller: Caller, total: int, offset: int, part: bytes) -> bytes | None:
         """Return the request that this part completes, if any.
 
-        Raises RefusedError at the last part of one that has found no room or has expired.
+        Raises RefusedError at the last part of one that has found no room, has expired or was replaced.
         """
         if not offset + len(part) <= total <= ENCODED_BYTES_MAX:
             raise BadMessageError(f"a part of {len(part)} bytes at {offset} of a request of {total}")
         if offset == 0:
-            self._drop(caller)
+            self.forget(caller.client)
             if len(self._incomplete) < INCOMPLETE_MAX:
-                expiry = self._context.call_later(CALL_TIMEOUT, partial(self._drop, caller))
-                self._incomplete[caller] = _Incomplete(total, bytearray(), expiry)
-        begun = self._incomplete.get(caller)
+                expiry = self._context.call_later(CALL_TIMEOUT, partial(self.forget, caller.client))
+                self._incomplete[caller.client] = _Incomplete(caller, total, bytearray(), expiry)
+        begun = self._incomplete.get(caller.client)
+        if begun is not None and begun.caller != caller:
+            begun = None
         if begun is not None:
             if (total, offset) != (begun.total, len(begun.body)):
                 raise BadMessageError(f"a part at {offset} of {total} does not continue its request")
@@ -53,14 +59,10 @@ class LongRequests:
             return None
         if begun is None:
             raise RefusedError(Error.TOO_MANY_REQUESTS)
-        self._drop(caller)
+        self.forget(caller.client)
         return bytes(begun.body)
 
     def forget(self, client: int) -> None:
-        """Drop the requests of a client that has disconnected."""
-        for caller in [one for one in self._incomplete if one.client == client]:
-            self._drop(caller)
-
-    def _drop(self, caller: Caller) -> None:
-        if (begun := self._incomplete.pop(caller, None)) is not None:
+        """Drop the incomplete request of a client, if it has one."""
+        if (begun := self._incomplete.pop(client, None)) is not None:
             begun.expiry.cancel()

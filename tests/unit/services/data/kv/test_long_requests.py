@@ -1,6 +1,5 @@
 """Requests that exceed the ring of their connection arrive in parts, and leave nothing behind."""
 
-from itertools import chain
 from unittest.mock import Mock
 
 import pytest
@@ -24,9 +23,9 @@ class Daemon:
         self.service.on_connected(CLIENT)
         self.service._submit = self._submit = Mock()
 
-    def take(self, parts):
+    def take(self, parts, client=CLIENT):
         for part in parts:
-            self.service.requests()[CALL_PART_ID].handler(CLIENT, part)
+            self.service.requests()[CALL_PART_ID].handler(client, part)
 
     @property
     def requests(self):
@@ -38,10 +37,10 @@ def parts_of(number, request=PUT, size=MESSAGE_SIZE_MIN):
 
 
 @pytest.mark.parametrize("size", [MESSAGE_SIZE_MIN, 256 * 1024, MESSAGE_SIZE_MAX])
-def test_parts_fit_the_ring_and_may_alternate_with_those_of_other_calls(size):
+def test_parts_fit_the_ring(size):
     daemon = Daemon()
     puts = [kv.Put(key, key * (kv.REQUEST_BYTES_MAX - 1)) for key in (b"a", b"b")]
-    parts = list(chain(*zip(parts_of(1, puts[0], size), parts_of(2, puts[1], size), strict=True)))
+    parts = parts_of(1, puts[0], size) + parts_of(2, puts[1], size)
     assert max(map(len, parts)) <= size
     daemon.take(parts)
     assert (daemon.requests, len(daemon.service._long_requests)) == (puts, 0)
@@ -67,11 +66,25 @@ def test_client_that_stops_halfway_leaves_nothing(how):
     assert (len(daemon.service._long_requests), daemon.requests, daemon.answers) == (0, [], [])
 
 
+def test_new_request_replaces_the_incomplete_one_of_its_client():
+    daemon = Daemon()
+    for number in range(INCOMPLETE_MAX + 1):
+        daemon.take(parts_of(number)[:1])
+    assert len(daemon.service._long_requests) == 1
+    daemon.take(parts_of(0)[1:] + parts_of(INCOMPLETE_MAX)[1:])
+    assert [(one.call, one.result.error) for _, one in daemon.answers] == [(0, kv.Error.TOO_MANY_REQUESTS)]
+    assert daemon.requests == [PUT]
+
+
 def test_request_beyond_the_limit_fails_alone():
     daemon = Daemon()
-    for number in range(INCOMPLETE_MAX):
-        daemon.take(parts_of(number)[:1])
-    daemon.take(parts_of(99) + parts_of(0)[1:] + parts_of(100))
+    others = [Client(2 + number, 1, 0, 0) for number in range(INCOMPLETE_MAX)]
+    for other in others:
+        daemon.service.on_connected(other)
+        daemon.take(parts_of(1)[:1], other)
+    daemon.take(parts_of(99))
+    daemon.take(parts_of(1)[1:], others[0])
+    daemon.take(parts_of(100))
     assert [(one.call, one.result.error) for _, one in daemon.answers] == [(99, kv.Error.TOO_MANY_REQUESTS)]
     assert daemon.requests == [PUT, PUT]
 
