@@ -24,7 +24,6 @@ from libais.errors import (
     TryAgainError,
     with_builtin,
 )
-from libais.lck._waiters import result_of
 from libais.limits import ANSWER_MARGIN
 
 
@@ -123,7 +122,7 @@ async def await_lock(
                 except TryAgainError:
                     return None
                 except TimedOutError:
-                    if await result_of(handle._task_waiters().submit(session.lacks_quorum)):
+                    if await cancellable(session.lacks_quorum):
                         raise NoQuorumError(what) from None
                     raise
         except TimeoutError:  # the daemon hangs

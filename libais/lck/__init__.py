@@ -25,6 +25,7 @@ import itertools
 import select
 import sys
 import threading
+import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -65,7 +66,7 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import GeventWaiter, Waiter
-from libais._common.sa_types import Name, decode, encode, packed_name, to_time
+from libais._common.sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
 from libais._common.threads import cancellable, in_thread, threaded, threaded_list, to_completion
 from libais._common.types import Dispatch
 from libais._common.waiting_calls import WaitingHandle
@@ -373,31 +374,40 @@ class Handle(WaitingHandle[Lost]):
         return lock
 
     async def _alock(self, kind: type[L], name: Name, mode: Mode, timeout: float | None, owner: int) -> L:
-        from libais.lck._waiters import result_of
+        from libais.lck._waiters import NotTakenError
 
         if timeout is not None and timeout <= 0:  # it waits for no other program
             return await cancellable(lambda: self._lock(kind, name, mode, timeout, owner), kind.release)
         self._check_open(_LOCK)
         lock, waiters = kind(self, next(self._numbers), 0, encode(name), mode, 0), self._task_waiters()
+        end = None if timeout is None else time.monotonic() + timeout
+
+        def timed_out() -> Awaitable[LockedError]:
+            return to_completion(lambda: self._timed_out(lock.name, timeout))  # the calls thread may be busy
 
         def request() -> None:
             lock._resource = self._open(lock.name)
             self._locks[lock.id] = lock
             self._unlock_abandoned()
-            self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, timeout))
+            left = None if end is None else max(end - time.monotonic(), 1 / NANOSECONDS)  # 0 means NO_QUEUE
+            self._request(_LOCK, _lock_request(LckRequest.LOCK_ASYNC, lock, owner, left))
 
         try:
-            notice = await waiters.acquire(lock.id, request, lambda: self._withdraw(lock), self._read_notices)
-        except BaseException:
+            notice = await waiters.acquire(
+                lock.id, request, lambda: self._withdraw(lock), self._read_notices, timeout
+            )
+        except BaseException as error:
             if lock.id in self._locks:
                 self._abandoned.add(lock.id)
+            if isinstance(error, NotTakenError):
+                raise await timed_out() from None
             raise
         if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
             lock.number = notice.number
             return lock
         self._discard(lock)
         if notice.error == CsError.TIMEOUT:
-            raise await result_of(waiters.submit(lambda: self._timed_out(lock.name, timeout)))
+            raise await timed_out()
         if notice.error != CsError.OK:
             raise from_code(notice.error, _LOCK)
         raise _refusal(lock.name, notice.status)

@@ -19,10 +19,17 @@ from libais.errors import CsException
 IDLE_TIME: Final = 0.25
 """The seconds after which a thread without work exits."""
 
+TAKING_TIME: Final = 0.1
+"""The seconds beyond its timeout in which the daemon may take a request.  Even 1 ns then gets a free lock."""
+
 T = TypeVar("T")
 
 Reader = Callable[[float], object]
 """Waits for notices for at most this many seconds, and passes them to `Waiters.notify`."""
+
+
+class NotTakenError(Exception):
+    """The daemon has not taken a request within its timeout."""
 
 
 async def result_of(future: Future[T]) -> T:
@@ -69,12 +76,18 @@ class Waiters:
                     future.set_exception(error)
 
     async def acquire(
-        self, number: int, request: Callable[[], object], withdraw: Callable[[], object], read: Reader
+        self,
+        number: int,
+        request: Callable[[], object],
+        withdraw: Callable[[], object],
+        read: Reader,
+        timeout: float | None,
     ) -> LckGrantedNotice:
         """Run `request` for the lock id `number`, and return the daemon's notice of the outcome.
 
         withdraw: runs after `request` if the task gets no notice, even though the lock may be granted.
         read: only a running thread keeps it, so that an unused handle can be collected.
+        timeout: raise NotTakenError if `request` has not returned by then.  Otherwise the daemon watches it.
         """
         outcome: Future[LckGrantedNotice] = Future()
 
@@ -89,7 +102,15 @@ class Waiters:
             self._outcomes.pop(number, None)
             withdraw()
 
+        def give_up() -> None:
+            if begun.cancel():
+                outcome.set_exception(NotTakenError())
+            elif not begun.done():
+                self._fail(number, NotTakenError())
+
         begun = self.submit(begin)
+        loop = asyncio.get_running_loop()
+        timer = None if timeout is None else loop.call_later(timeout + TAKING_TIME, give_up)
         try:
             return await result_of(outcome)
         except BaseException as error:
@@ -99,6 +120,9 @@ class Waiters:
                     # The program's next call should find the lock free.  A daemon that hangs delays no task.
                     await asyncio.wait([wake_when_done(ended)], timeout=deadline.CLEAN_UP_TIME)
             raise
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     def _expect(self, number: int, outcome: Future[LckGrantedNotice], read: Reader) -> None:
         with self._lock:

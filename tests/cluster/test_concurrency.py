@@ -186,6 +186,24 @@ def test_errors_of_a_waiting_task(node):
 
 
 @pytest.mark.tier("ci")
+def test_timeout_of_a_task_covers_the_time_in_which_the_daemon_takes_no_request(node, monkeypatch):
+    def refuse(*request):
+        raise TryAgainError("the send queue is full")
+
+    async def main(handle):
+        async with asyncio.timeout(TIMEOUT):
+            monkeypatch.setattr(handle, "_request_once", refuse)
+            calls = [handle.aexclusive(f"late{number}", 0.1) for number in range(5)]
+            errors = await asyncio.gather(*calls, return_exceptions=True)
+            assert [type(error) for error in errors] == [lck.LockedError] * 5
+            monkeypatch.undo()
+            await (await handle.aexclusive("late0", TIMEOUT)).arelease()
+
+    with node.selected(), lck.Handle(retry_for=2 * TIMEOUT) as handle:
+        asyncio.run(main(handle))
+
+
+@pytest.mark.tier("ci")
 def test_waiting_task_hides_no_loss_from_the_descriptor_of_its_handle(node):
     async def main(handle):
         with handle.exclusive("busy"), handle.exclusive("revoked") as revoked:
