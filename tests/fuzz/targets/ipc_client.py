@@ -18,7 +18,14 @@ from aisexec_ipc._ring import Ring, RingError
 from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.calls import pack_response
-from aisexec_ipc.layouts.headers import CONNECT_ID, CONNECT_RESPONSE, RESPONSE_HEADER, ConnectResponse
+from aisexec_ipc.layouts.headers import (
+    CONNECT_ID,
+    CONNECT_REQUEST,
+    CONNECT_RESPONSE,
+    RESPONSE_HEADER,
+    ConnectRequest,
+    ConnectResponse,
+)
 from aisexec_ipc.ringset import create_ring
 from aisexec_ipc.waiting import ThreadWaiter, Waiter
 from libais.cpg import Handle
@@ -143,9 +150,10 @@ def _session(executive: Executive, script: list[Step]) -> None:
     else:
         executive.hang_up()
     waiter = NonBlockingWaiter(executive)
+    request = CONNECT_REQUEST.pack(ConnectRequest(CONNECT_ID, CONNECT_REQUEST.size, MESSAGE_MAX))
     try:
-        answer = ipc_client._handshake(executive.program, "cpg", MESSAGE_MAX, 0.0, waiter)
-        rings = ipc_client._open_rings(answer, "cpg")
+        answer = ipc_client._handshake(executive.program, "cpg", request, 0.0, waiter)
+        rings = ipc_client._open_rings(answer, "cpg", None)
     except IpcError:
         return
     handle = FuzzedHandle(Connection("cpg", executive.program, rings, answer.max_msg_size, waiter))
