@@ -352,19 +352,24 @@ class Handle(WaitingHandle[Lost]):
         lock = kind(self, next(self._numbers), resource, key, mode, 0)
         owner = _owner(self._waiter) if owner is None else owner
         request = _lock_request(LckRequest.LOCK, lock, owner, timeout)
-        status = None
+        status, is_queued = None, False
+
+        def wait_for(ticket: int) -> bytes:
+            nonlocal is_queued
+            is_queued = True
+            return LCK_WAIT_REQUEST.pack(LckWaitRequest(LckRequest.WAIT, LCK_WAIT_REQUEST.size, ticket))
+
         # Another thread may read the notice of the loss before this one has read the grant.
         self._locks[lock.id] = lock
         try:
             self._unlock_abandoned()
-            outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, _wait_for)
+            outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, wait_for)
             lock.number, status = outcome.number, outcome.status
         except TimedOutError:
             raise self._timed_out(key, timeout) from None
-        except CsException:
-            raise
-        except BaseException:
-            self._unlock(lock.id)  # the call was interrupted, but the lock may still be granted
+        except BaseException as error:
+            if is_queued or not isinstance(error, CsException):
+                self._unlock(lock.id)  # the daemon has not refused the request, and may still grant it
             raise
         finally:
             if status != LckStatus.GRANTED:
@@ -738,7 +743,3 @@ def _refusal(name: bytes, status: int | None) -> CsException:
     if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
         return DeadlockError(f"{_LOCK}: the holder of {name!r} waits for this thread")
     return LockedError(f"{_LOCK}: {name!r} is not free")
-
-
-def _wait_for(ticket: int) -> bytes:
-    return LCK_WAIT_REQUEST.pack(LckWaitRequest(LckRequest.WAIT, LCK_WAIT_REQUEST.size, ticket))
