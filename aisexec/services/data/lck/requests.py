@@ -303,10 +303,24 @@ class Requests:
             return CsError.BAD_FLAGS, nothing
         if request.timeout <= 0 and not request.flags & NO_QUEUE:
             return CsError.TIMEOUT, nothing
-        uncollected = self._tickets.made_by(session.client.id)
-        if len(self._table.locks) >= self.limits.locks or len(uncollected) >= LCK_CALLS_MAX:
+        if len(self._table.locks) >= self.limits.locks or not self._make_room_for_ticket(session.client.id):
             return CsError.NO_RESOURCES, LckStatus.NO_MORE
         return (CsError.TRY_AGAIN if self._outbox.full or self._is_leaving else CsError.OK), nothing
+
+    def _make_room_for_ticket(self, client: int) -> bool:
+        """Return True if the client may get another ticket.
+
+        An interrupted call unlocks without collecting its outcome.  Such tickets are dropped at the limit.
+        """
+        if len(self._tickets.made_by(client)) < LCK_CALLS_MAX:
+            return True
+        for ticket in list(self._tickets.made_by(client)):
+            call = self._tickets.get(ticket)
+            if call is not None and call.outcome:
+                was_granted = LCK_LOCK_RESPONSE.unpack(call.outcome).status == LckStatus.GRANTED
+                if call.cancelled or (was_granted and ticket not in self.holders):
+                    self._tickets.drop(ticket)
+        return len(self._tickets.made_by(client)) < LCK_CALLS_MAX
 
     def on_outcome(self, lock: Lock, result: Result) -> None:
         """Handle the table's result for a request or lock of a local client."""

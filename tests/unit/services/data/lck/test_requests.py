@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from aisexec.services.base.deadlines import STALE_MAX
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Client
@@ -92,6 +94,19 @@ def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:
     node.deliver()
     assert not node.lck._requests._pending
     assert not len(node.lck._requests._tickets)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("is_granted", [False, True], ids=["waiting", "granted"])
+def test_interrupted_calls_do_not_use_up_the_tickets(is_granted: bool) -> None:
+    node = Node()
+    one, other = LockClient(node, 1), LockClient(node, 2)
+    for number in range(LCK_CALLS_MAX + 1):
+        assert one.lock(number).status == LckStatus.GRANTED
+        assert other.lock(number).ticket
+        for client in (one, other) if is_granted else (other, one):
+            client.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, number, 0)
+    assert len(node.lck._requests._tickets) == 1
 
 
 def test_granted_requests_leave_no_timeouts_behind() -> None:
