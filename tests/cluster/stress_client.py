@@ -50,12 +50,13 @@ class Threads:
         """Repeat a call until it succeeds, and interrupt each attempt at a random time."""
         seconds = 0.002
         while True:
-            result = await self.within(random.uniform(0, seconds), self.call(*arguments, **options))
+            limit = min(random.uniform(0, seconds), PATIENT)
+            result = await self.within(limit, self.call(*arguments, **options))
             if result is not None:
                 return result
             self.interruptions += 1
             seconds *= 2
-            assert seconds < 2 * PATIENT, f"{arguments} never succeeds"
+            assert limit < PATIENT, f"{arguments} never succeeds"
 
     def run(self, workers):
         with ThreadPoolExecutor(len(workers)) as pool:
