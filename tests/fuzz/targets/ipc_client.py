@@ -27,7 +27,7 @@ from aisexec_ipc.layouts.headers import (
     ConnectResponse,
 )
 from aisexec_ipc.ringset import create_ring
-from aisexec_ipc.waiting import ThreadWaiter, Waiter
+from aisexec_ipc.waiting import ThreadWaiter
 from libais.cpg import Handle
 from libais.errors import CsException
 from tests.fuzz.hostile import Leaf, leaves
@@ -119,7 +119,7 @@ class FuzzedHandle(Handle):
         self._made = connection
         super().__init__(deliver=_callback, confchg=_callback, totem_confchg=_callback)
 
-    def _connect(self, service: str, timeout: float | None, waiter: Waiter | None) -> Connection:
+    def _connect(self, *_: object) -> Connection:
         return self._made
 
 
