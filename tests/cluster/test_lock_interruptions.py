@@ -12,7 +12,7 @@ import pytest
 import libais
 from aisexec_ipc import deadline
 from aisexec_tools.testing import dev_node
-from libais import lck
+from libais import lck, msg
 from libais.errors import CsException
 
 pytestmark = pytest.mark.tier("ci")
@@ -33,18 +33,18 @@ def cluster(node):
 
 
 @pytest.fixture
-def rival(node):
+def competitor(node):
     with lck.Handle(retry_for=TIMEOUT) as handle:
         yield handle
 
 
-def assert_free(rival, name):
-    """The rival's request is queued behind anything that was left."""
-    rival.exclusive(name, TIMEOUT / 2).release()
+def assert_free(competitor, name):
+    """The competitor's request is queued behind anything that was left."""
+    competitor.exclusive(name, TIMEOUT / 2).release()
 
 
 @pytest.mark.parametrize("call", ["lock", "leader"])
-def test_thread_is_interrupted_at_each_wait(cluster, rival, monkeypatch, call):
+def test_thread_is_interrupted_at_each_wait(cluster, competitor, monkeypatch, call):
     """Each wait checks the deadline first.  A signal or `gevent.Timeout` raises its exception there, too."""
     waiting, thread = cluster._session.locks.current()._waiting, threading.current_thread()
     check, wait = deadline.Deadline.check, waiting.call
@@ -63,12 +63,12 @@ def test_thread_is_interrupted_at_each_wait(cluster, rival, monkeypatch, call):
     monkeypatch.setattr(waiting, "call", grant_and_wait)
     for point in itertools.count():
         name, waits = f"thread {call} {point}", itertools.count()
-        held = rival.exclusive(name)
+        held = competitor.exclusive(name)
         with monkeypatch.context() as patch, contextlib.suppress(KeyboardInterrupt):
             patch.setattr(deadline.Deadline, "check", check_or_interrupt)
             getattr(cluster, call)(name).release()
         held.release()
-        assert_free(rival, name)
+        assert_free(competitor, name)
         if next(waits) <= point:
             break
     assert point > 5
@@ -76,7 +76,7 @@ def test_thread_is_interrupted_at_each_wait(cluster, rival, monkeypatch, call):
 
 @pytest.mark.parametrize("has_result", [False, True], ids=["waiting", "woken"])
 @pytest.mark.parametrize("call", ["lock", "leader"])
-def test_task_is_cancelled_at_each_wait(cluster, rival, call, has_result):
+def test_task_is_cancelled_at_each_wait(cluster, competitor, call, has_result):
     @types.coroutine
     def acquire(name, point):
         task = asyncio.current_task()
@@ -107,18 +107,31 @@ def test_task_is_cancelled_at_each_wait(cluster, rival, call, has_result):
         name = f"task {call} {has_result} {point}"
         if not asyncio.run(is_cancelled(name, point)):
             break
-        assert_free(rival, name)
+        assert_free(competitor, name)
     assert point >= (2 if call == "leader" else 1)
 
 
 @pytest.mark.parametrize("code", [errno.EAGAIN, errno.EMFILE], ids=errno.errorcode.get)
-def test_request_is_withdrawn_if_there_is_no_connection_to_wait_on(node, rival, monkeypatch, code):
+def test_request_is_withdrawn_if_there_is_no_connection_to_wait_on(node, competitor, monkeypatch, code):
     def refuse(service):
         raise OSError(code, "no connection")
 
     name = f"refused {code}"
     with lck.Handle(retry_for=TIMEOUT) as handle:
         monkeypatch.setattr(handle, "_connect_again", refuse)
-        with rival.exclusive(name), pytest.raises(CsException, match="no connection"):
+        with competitor.exclusive(name), pytest.raises(CsException, match="no connection"):
             handle.exclusive(name)
-        assert_free(rival, name)
+        assert_free(competitor, name)
+
+
+def test_get_takes_no_message_if_there_is_no_connection_to_wait_on(node, monkeypatch):
+    def refuse(service):
+        raise OSError(errno.EMFILE, "no connection")
+
+    with msg.Handle(retry_for=TIMEOUT) as handle, handle.open("refused", create=True) as queue:
+        with monkeypatch.context() as patch:
+            patch.setattr(handle, "_connect_again", refuse)
+            with pytest.raises(CsException, match="no connection"):
+                queue.get()
+        handle.send("refused", b"kept")
+        assert queue.get(TIMEOUT / 6).data == b"kept"
