@@ -33,7 +33,7 @@ class Stream(NamedTuple):
         return not is_covered or self.events.get(revision, []) == self.expected(events)
 
 
-def batches(call: Call) -> Iterator[tuple[float, tuple[Event, ...]]]:
+def batches(call: Call) -> Iterator[tuple[float, Sequence[Event]]]:
     """Yield the events that a call has received, answer by answer, with the time of each."""
     for at, answer in call.answers:
         if isinstance(answer.result, kv.Changes):
