@@ -98,6 +98,12 @@ join = u32(default=50, unit=ms, change=live)
 send_join = u32(default=0, unit=ms, change=live)
 # Timeout for agreeing on a new membership. Default: 1.2 * token.
 consensus = u32(default=None, unit=ms, change=live)
+# Shorter token timeout, of at least 500 ms, for a ring whose members all run aisexec with this value. Such a
+# ring drops a silent node 200 ms later, without waiting for consensus. 0 disables it.
+early_token = u32(default=0, unit=ms, change=live)
+# Time for which a node that is cut off keeps its services and locks. With this key, it is not fenced within
+# that time. The lease is at least token + consensus + 1000, which 0 selects.
+lease = u32(default=0, unit=ms, change=live)
 # Idle time after which the ring probes for other partitions.
 merge = u32(default=200, unit=ms, change=live)
 # Interval between checks of a network interface that is down.

@@ -171,7 +171,8 @@ def _nodes(config: Effective) -> list[str]:
 
 def _numbers(derived: Iterable[Derived]) -> list[str]:
     lines = ["Effective values of totem:"]
-    rows = [(d.key, f"{d.value} {_UNITS.get(d.unit, d.unit)}".strip(), d.source) for d in derived]
+    shown = (d for d in derived if d.value or d.key not in ("early_token", "lease"))
+    rows = [(d.key, f"{d.value} {_UNITS.get(d.unit, d.unit)}".strip(), d.source) for d in shown]
     key_width = max(len(row[0]) for row in rows)
     value_width = max(len(row[1]) for row in rows)
     lines += [f"  {key:<{key_width}}  {value:<{value_width}}  {source}" for key, value, source in rows]

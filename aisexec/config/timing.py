@@ -18,6 +18,7 @@ from aisexec.config.limits import (
 from aisexec.config.model import Derived
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, transport_named
+from aisexec.config.types.lease_length import lease_length
 from aisexec.net.rdma.limits import DATAGRAM_DEFAULT, DATAGRAM_MAX
 from aisexec.net.rdma.wire import HEADER_SIZE as RDMA_HEADER
 from aisexec.totem.settings import Settings
@@ -44,8 +45,11 @@ _OLD_NAMES = {
 }
 
 _MAY_BE_ZERO = frozenset(
-    {"token_warning", "token_coefficient", "send_join", "heartbeat_failures_allowed", "accelerated_window"}
-)
+    {
+        "token_warning", "token_coefficient", "send_join", "heartbeat_failures_allowed", "accelerated_window",
+        "early_token", "lease",
+    }
+)  # fmt: skip
 
 ACCELERATED_MISS_COUNT = 2
 """The lowest miss_count_const that allows messages to be sent after the token."""
@@ -53,8 +57,12 @@ ACCELERATED_MISS_COUNT = 2
 EARLY_CONSENSUS_NODES = 16
 EARLY_CONSENSUS_TOKEN = 3000
 """Early consensus needs this many nodes and milliseconds of token timeout. Below them it would save little,
-and the consensus timeout is what lets the cluster survive a pause of a few seconds.
+and the consensus timeout is what lets the cluster survive a pause of a few seconds. With
+`early_token`, the operator asks for it in a cluster of any size.
 """
+
+EARLY_TOKEN_MIN = 500
+"""The least `early_token`. The failure detector's ticks have a minimum, and its rules need ten of them."""
 
 
 class PacketSizes(NamedTuple):
@@ -108,7 +116,7 @@ class Timing:
         )  # fmt: skip
         self._plain("hold", "ms", int(retransmit * 0.8 - 10), "0.8 * token_retransmit - 10")
         self._plain("consensus", "ms", _single_precision(1.2 * token), "1.2 * token")
-        for key in ("join", "send_join", "merge", "downcheck", "max_network_delay"):
+        for key in ("early_token", "lease", "join", "send_join", "merge", "downcheck", "max_network_delay"):
             self._plain(key, "ms")
         for key in ("fail_recv_const", "seqno_unchanged_const"):
             self._plain(key, "rotations")
@@ -117,6 +125,11 @@ class Timing:
             self._plain(key, "messages")
         self._plain("heartbeat_failures_allowed", "times")
         self._plain("netmtu", "bytes", self.sizes.default, "default")
+        # The members must keep their leases while they form a ring, even if early consensus does not apply.
+        least = round(1000 * lease_length(token / 1000, self["consensus"] / 1000))
+        if 0 < self["lease"] < least:
+            source = f"token + consensus + 1000, because {self.derived['lease'].source} says less"
+            self.derived["lease"] = Derived("lease", min(least, U32_MAX), "ms", source)
 
     def _plain(self, key: str, unit: str, default: int | None = None, source: str = "default") -> int:
         """Record and return a key's value or its default. As in corosync, 0 selects the default for most
@@ -178,6 +191,12 @@ class Timing:
                 f" less than join timeout ({self['join']} ms)",
                 f"write {int(1.2 * self['token'])} or remove the key",
             )
+        if 0 < self["early_token"] < EARLY_TOKEN_MIN:
+            problems.error(
+                self.where["early_token"],
+                f"totem.early_token ({self['early_token']} ms) may not be less than {EARLY_TOKEN_MIN} ms",
+                "raise it (the unit is milliseconds) or remove the key",
+            )
         if not NETMTU_MIN <= self["netmtu"] <= self.sizes.most:
             problems.error(
                 self.where["netmtu"],
@@ -193,6 +212,18 @@ class Timing:
                 self.where["consensus"],
                 f"totem.consensus ({self['consensus']} ms) is less than 1.2 * token ({least} ms)",
                 f"nodes that are up may be left out of the ring: write {least} or more, or remove the key",
+            )
+        if self["early_token"] > self["token"]:
+            problems.warning(
+                self.where["early_token"],
+                f"totem.early_token ({self['early_token']} ms) is more than token ({self['token']} ms)",
+                "the shorter one applies: lower early_token, or raise token",
+            )
+        if self["lease"] > self.totem.value("lease"):
+            problems.warning(
+                self.where["lease"],
+                f"totem.lease is raised to {self['lease']} ms, to outlast the forming of a ring",
+                f"write {self['lease']} or more, or lower token",
             )
         for key in ("window_size", "max_messages"):
             limit = 256000 // max(1, self["netmtu"])
@@ -234,11 +265,11 @@ class Timing:
 
     @property
     def early_consensus(self) -> bool:
-        """True in a large cluster, unless the operator has chosen a timeout that this would override."""
+        """True with early_token, and in a large cluster unless that would override a chosen timeout."""
         holders = map(self._holder, ("consensus", "hold"))
         is_chosen = any(values.given(name) and values.value(name) for values, name in holders)
         is_large = self.nodes >= EARLY_CONSENSUS_NODES and self["token"] >= EARLY_CONSENSUS_TOKEN
-        return is_large and not is_chosen
+        return bool(self["early_token"]) or (is_large and not is_chosen)
 
     @property
     def recovery(self) -> float:
@@ -271,6 +302,8 @@ class Timing:
             cancel_token_hold_on_retransmit=self.totem.value("cancel_token_hold_on_retransmit") == "yes",
             accelerated_window=self.accelerated_window,
             early_consensus=self.early_consensus,
+            early_token=self["early_token"] / 1000,
+            lease=self["lease"] / 1000,
         )
 
 

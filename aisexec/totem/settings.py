@@ -41,6 +41,15 @@ class Settings:
     """How many of a visit's messages are sent after the token, whose seq already counts them."""
     early_consensus: bool = False
     """Whether this node offers to drop silent members without waiting for the consensus timeout."""
+    early_token: float = 0.0
+    """The token timeout while early consensus is on, or 0 to keep `token`."""
+    lease: float = 0.0
+    """The lease if it is set separately, or 0. Totem does not use it."""
+
+    @property
+    def offered_token(self) -> float:
+        """The token timeout that applies while early consensus is on."""
+        return min(self.token, self.early_token or self.token)
 
     @property
     def packet_size(self) -> int:

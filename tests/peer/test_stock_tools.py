@@ -36,7 +36,7 @@ STOCK_KEYS: dict[str, str] = {}
 COUNTED = [*(kind.subsystem.lower() for kind in SERVICES), "gc", "loop", "net", "recorder", "sync", "log"]
 
 OWN_KEYS = {
-    r"runtime\.config\.totem\.accelerated_window ": "a setting that stock does not have",
+    r"runtime\.config\.totem\.(accelerated_window|early_token|lease) ": "settings that stock does not have",
     r"runtime\.aisexec\.": "what the log tells of the last change, and our version",
     r"runtime\.services\.votequorum\.4\.[rt]x ": "a message that corosync's main branch has",
     rf"stats\.({'|'.join(COUNTED)})\.": "counters of our own",

@@ -172,7 +172,7 @@ class Simulation:
         keys = {key: value for each in SERVICES.values() for key, value in each.keys(plan.seed).items()}
         keys |= {key: u32(int(word)) if word.isdecimal() else text(word) for key, word in plan.keys.items()}
         keys |= {f"nodelist.node.{place}.nodeid": u32(nodeid) for place, nodeid in enumerate(plan.nodes)}
-        for name in ("token", "consensus", "hold"):
+        for name in ("token", "consensus", "hold", "early_token", "lease"):
             keys[f"runtime.config.totem.{name}"] = u32(round(getattr(settings, name) * 1000))
         weights = plan.weights
         for place, weight in enumerate(weights.values()):
