@@ -1,6 +1,6 @@
 """Compare aisexec with stock corosync, using the same client and nodes in alternating rounds.
 
-    make bench        or: python -m tests.bench [--quick] [--only PART...] [--named TEXT] [--beside CHECKOUT]
+    make bench        or: python -m tests.bench [--quick] [--summary] [--only PART...] [--named TEXT...]
 
 Needs root, and Debian's corosync and libcpg-dev. Writes bench.json, bench.md and bench.svg. The exit status
 is 1 if a message was lost, duplicated, corrupted or reordered, or a ring did not form.
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
+import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -36,8 +37,10 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
     parser.add_argument("--curve-rounds", type=int, help="rounds of the curve")
     parser.add_argument("--only", type=Part, choices=list(Part), nargs="+", help="only these parts")
     parser.add_argument(
-        "--named", help="only runs whose name contains this text, such as `one at a time, 64`"
+        "--named", nargs="+", help="only runs whose name contains one of these texts, such as `store, 16`"
     )
+    parser.add_argument("--summary", action="store_true", help="only the runs of the summary table")
+    parser.add_argument("--alone", action="store_true", help="measure only aisexec")
     parser.add_argument(
         "--transport", choices=["udpu", "udp", "knet"], help="transport for both daemons (default: udpu)"
     )
@@ -56,7 +59,9 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
         "curve": tuple(arguments.nodes) if arguments.nodes else None,
         "curve_rounds": arguments.curve_rounds,
         "parts": frozenset(arguments.only) if arguments.only else None,
-        "named": arguments.named,
+        "named": tuple(arguments.named) if arguments.named else None,
+        "summary": arguments.summary,
+        "alone": arguments.alone,
         "transport": arguments.transport,
         "beside": arguments.beside.resolve() if arguments.beside else None,
     }
@@ -73,6 +78,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 1
     described = {**report.machine(), "transport": effort.transport}
     bench = Bench(effort)
+    # timeout(1) sends SIGTERM, and the namespaces must be removed then, too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         bench.run()
     except KeyboardInterrupt:

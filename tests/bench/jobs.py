@@ -10,9 +10,10 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 
-from tests.bench.durable import NODES
+from libais import msg
+from tests.bench.plan import NODES
+from tests.bench.systems import NATS_PORT, REDIS_PORT
 
-REDIS_PORT, NATS_PORT = 6379, 4222
 ANSWER_TIME = 5.0
 """Request timeout in seconds. NATS does not respond until it has elected a leader."""
 IDLE_TIME = 0.5
@@ -22,8 +23,6 @@ Client = Callable[..., object]
 
 
 def of_aisexec(role: str, name: str, batch: int, _: str, stack: contextlib.ExitStack) -> Client:
-    from libais import msg
-
     handle = stack.enter_context(msg.Handle())
     queue = handle.work_queue(name, durable=False, prefetch=batch)
     handle.purge(name)

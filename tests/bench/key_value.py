@@ -1,67 +1,27 @@
-"""Compare the key-value store with etcd, and load it with many keys and watches. Three nodes each, one disk.
+"""Load the key-value store of three nodes with many keys and watches. Needs root.
 
-    python -m tests.bench.key_value [ROUNDS]
-
-The clients are those of tests.bench.durable. etcd and the gateway get the same JSON client. Needs root.
+    python -m tests.bench.key_value
 """
 
 from __future__ import annotations
 
-import contextlib
 import re
-import statistics
-import subprocess
-import sys
 import tempfile
 import time
-from collections import defaultdict
 from pathlib import Path
 
 from aisexec_ipc import client, kv
 from aisexec_ipc.kv_codec import Assembler, pack_call
 from tests.bench import durable
-from tests.bench.durable import CLIENTS, ETCD, NICE, NODES, PORT, STORE, TIMEOUT
+from tests.bench.plan import NODES
+from tests.bench.systems import SETTINGS, TIMEOUT
 from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.wait import wait_until
 
-SECONDS = 3.0
 KEYS, WATCHES = 100_000, 1000
 LEASE = 40
 """Seconds, which suffice to write all keys."""
-SETTINGS = Settings(totem={"token": 1000, "token_coefficient": 0})
-
-
-@contextlib.contextmanager
-def gateways(cluster):
-    """Run a gateway on each node, and yield a function that wraps a command for its clients."""
-    with contextlib.ExitStack() as stack:
-        for node in cluster.nodes.values():
-            command = [*NICE, sys.executable, "-m", "aisexec_tools.gateway", "--listen", f"http://127.0.0.1:{PORT}"]
-            process = stack.enter_context(subprocess.Popen(node.host.enter(command), stdout=subprocess.PIPE))
-            stack.callback(process.kill)
-            assert process.stdout.readline(), "the gateway has ended"
-        yield lambda number, command: cluster[number].host.enter([*command, "127.0.0.1"])
-
-
-def one_round(directory):
-    """Yield the name of each system, the number of clients, and the figures."""
-    (directory / ETCD).mkdir()
-    with durable.etcd(directory / ETCD) as on:
-        for clients in CLIENTS:
-            yield ETCD, clients, durable.measure(on, ETCD, clients, SECONDS)
-    with Cluster("a" * NODES, directory, SETTINGS) as cluster:
-        cluster.start()
-
-        def on_node(number, command):
-            return cluster[number].host.enter([*command])
-
-        for clients in CLIENTS:
-            yield "libais", clients, durable.measure(on_node, STORE, clients, SECONDS)
-        with gateways(cluster) as on:
-            for clients in CLIENTS:
-                yield "gateway", clients, durable.measure(on, ETCD, clients, SECONDS)
 
 
 class Caller:
@@ -153,21 +113,6 @@ def load(directory):
         print(*(line for line in late if re.search("not scheduled|has not been received", line)), sep="\n")
 
 
-def main(rounds):
-    """Print the medians of all rounds relative to etcd, and then the figures under load."""
-    figures = defaultdict(list)
-    for _ in range(rounds):
-        with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
-            for name, clients, found in one_round(Path(directory)):
-                for figure, value in found.items():
-                    figures[name, clients, figure].append(value)
-    medians = {key: statistics.median(values) for key, values in figures.items()}
-    for (name, clients, figure), value in medians.items():
-        ratio = value / medians[ETCD, clients, figure]
-        print(f"{name}, {clients} clients, {figure}: {value:.2f}, which is {ratio:.2f} of etcd's")
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
-        load(Path(directory))
-
-
 if __name__ == "__main__":
-    main(int(sys.argv[1]) if len(sys.argv) > 1 else 3)
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as temporary:
+        load(Path(temporary))

@@ -1,7 +1,7 @@
 """Compare the gateway with etcd under kube-apiserver: create and list ConfigMaps while clients watch them.
 
 Each store has three nodes on the same disk, and one kube-apiserver uses the first node. The exit status is 1
-if the gateway misses its goal. Needs root, etcd (see tests.bench.durable) and Kubernetes.
+if the gateway misses its goal. Needs root, etcd (see tests.bench.systems) and Kubernetes.
 """
 
 from __future__ import annotations
@@ -19,10 +19,9 @@ from functools import partial
 from pathlib import Path
 
 from aisexec_tools.gateway import certificates
-from tests.bench import durable
-from tests.bench.durable import ETCD, NICE, NODES, PORT
-from tests.bench.key_value import SETTINGS, gateways
-from tests.harness.cluster import Cluster
+from tests.bench import systems
+from tests.bench.plan import ETCD, OURS
+from tests.bench.systems import ETCD_PORT, NICE
 from tests.harness.kubernetes import TIMEOUT, Api, config_map, missing, program, request
 from tests.harness.wait import wait_until
 
@@ -47,7 +46,7 @@ def api_server(directory, store):
     for name, data in files.items():
         (directory / name).write_bytes(data)
     flags = {
-        "etcd-servers": f"http://{store}:{PORT}",
+        "etcd-servers": f"http://{store}:{ETCD_PORT}",
         "bind-address": "127.0.0.1",
         "advertise-address": "192.0.2.1",
         "service-cluster-ip-range": "10.96.0.0/16",
@@ -128,22 +127,19 @@ def measure(new_client, objects, watchers):
         return created - began, time.monotonic() - created, restarts
 
 
-@contextlib.contextmanager
-def aisexec(directory):
-    with Cluster("a" * NODES, directory, SETTINGS) as cluster:
-        cluster.start()
-        with gateways(cluster) as on:
-            yield on
-
-
 def compare(rounds, objects, watchers):
     """Print each round, and return the ratio of the median times."""
     totals = {ETCD: [], GATEWAY: []}
     for _ in range(rounds):
-        for name, store in ((ETCD, durable.etcd), (GATEWAY, aisexec)):
-            with tempfile.TemporaryDirectory(dir="/var/tmp") as directory, store(Path(directory)) as on:
+        for name, kind in ((ETCD, ETCD), (GATEWAY, OURS)):
+            with (
+                tempfile.TemporaryDirectory(dir="/var/tmp") as directory,
+                systems.start(kind, Path(directory)) as system,
+                systems.with_gateways(system),
+            ):
                 options = f"--objects={objects}", f"--watchers={watchers}", "--client", directory
-                command = on(1, [*NICE, sys.executable, "-m", "tests.bench.kubernetes", *options])
+                words = [*NICE, sys.executable, "-m", "tests.bench.kubernetes", *options, system.address(1)]
+                command = system.network.hosts[1].enter(words)
                 create, listing, restarts = json.loads(subprocess.check_output(command))
             print(f"{name}: create {create:.2f} s, list {listing:.2f} s, {restarts} watches resumed")
             totals[name].append(create + listing)

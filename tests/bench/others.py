@@ -1,47 +1,24 @@
-"""Compare queues and locks with Redis, NATS JetStream and etcd: three nodes each, with Python clients.
-
-Needs root, Debian's redis-server, nats-server and etcd-server, and `pip install redis nats-py`. A system that
-is not installed is skipped. All data stays in memory, except that etcd writes to disk. This module is also
-the client: python -m tests.bench.others ROLE KIND NUMBER SECONDS [ADDRESS]
-"""
+"""Compare queues and locks with Redis, NATS JetStream and etcd. Only etcd writes to disk."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib.util
-import json
-import os
-import shutil
 import statistics
-import subprocess
-import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
-from typing import Any
+from collections.abc import Callable, Sequence
+from functools import partial
 
-from aisexec_tools.bench.figures import BenchError
-from aisexec_tools.lab import Host, Network
+from libais import lck, msg
+from libais.errors import NotExistError, QueueFullError
 from tests.bench import jobs
-from tests.bench.durable import (
-    ETCD,
-    NICE,
-    NODES,
-    OURS,
-    TIMEOUT,
-    Command,
-    aisexec,
-    encoded,
-    etcd,
-    etcd_gateway,
-    etcd_program,
-)
-from tests.bench.jobs import ANSWER_TIME, NATS_PORT, REDIS_PORT
-from tests.harness.cluster import prefix
-from tests.harness.wait import wait_until
+from tests.bench.clients import Client, together
+from tests.bench.counts import Figures, per_operation
+from tests.bench.durable import encoded, etcd_gateway
+from tests.bench.jobs import ANSWER_TIME
+from tests.bench.plan import ETCD, NATS, NODES, OURS, REDIS
+from tests.bench.systems import NATS_PORT, REDIS_PORT, TIMEOUT, System
 
-REDIS, NATS = "redis", "nats"
 SENDERS = LOCKERS = (1, 16)
 SIZE = 100
 QUEUE = "bench"
@@ -49,7 +26,6 @@ BATCH = 100
 """Maximum number of messages that a reader fetches at once."""
 JOBS = ((1, 1), (1, BATCH), (4, 1), (4, BATCH))
 """The number of workers and the size of the batches in each measurement of acknowledged jobs."""
-NATS_PEER_PORT = 6222
 LEASE = 10
 """Expiry of a Redis lock in seconds."""
 UNITS = {
@@ -58,122 +34,41 @@ UNITS = {
     "slowest": "slowest sender, relative to the mean",
 }
 
-Servers = Callable[[int, Host, Path, Sequence[Host]], list[str]]
+
+def measure_queue(senders: int, system: System, seconds: float) -> Figures:
+    """Measure the messages that one reader gets."""
+    reader, sender = (partial(CLIENTS[system.kind], role, QUEUE) for role in ("read", "send"))
+    sending = [Client(number % (NODES - 1) + 1, sender, send) for number in range(senders)]
+    (got, *sent), totals = together(system, [Client(NODES, reader, read), *sending], seconds)
+    figures = _rate([got], totals, seconds) | {"age": got["age"]}
+    if senders > 1:
+        each = [one["count"] for one in sent]
+        figures["slowest"] = min(each) / max(1.0, statistics.mean(each))
+    return figures
 
 
-def program(name: str) -> str | None:
-    """Return the path of a server program, or None. Variables such as AISEXEC_REDIS_SERVER override it."""
-    variable = f"AISEXEC_{name.upper().replace('-', '_')}"
-    return os.environ.get(variable) or shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
+def measure_jobs(workers: int, batch: int, system: System, seconds: float) -> Figures:
+    """Measure the jobs of one sender that workers acknowledge."""
+    name = f"jobs{workers}x{batch}"
+    sender, worker = (partial(JOB_CLIENTS[system.kind], role, name, batch) for role in ("put", "work"))
+    working = [Client(NODES - number % NODES, worker, work) for number in range(workers)]
+    (_, *done), totals = together(system, [Client(1, sender, partial(put, batch)), *working], seconds)
+    return _rate(done, totals, seconds)
 
 
-def _redis(number: int, host: Host, place: Path, hosts: Sequence[Host]) -> list[str]:
-    primary = [] if number == 1 else ["--replicaof", hosts[0].address, str(REDIS_PORT)]
-    own = ["--bind", host.address, "--port", str(REDIS_PORT), "--dir", str(place), "--save", ""]
-    return [program("redis-server") or "", *own, "--protected-mode", "no", *primary]
+def measure_locks(lockers: int, system: System, seconds: float) -> Figures:
+    """Measure the cycles of programs that each lock and unlock their own name."""
+    connect = partial(CLIENTS[system.kind], "lock")
+    clients = [Client(one % NODES + 1, partial(connect, f"lock{one}"), repeat) for one in range(lockers)]
+    return _rate(*together(system, clients, seconds), seconds)
 
 
-def _nats(number: int, host: Host, place: Path, hosts: Sequence[Host]) -> list[str]:
-    routes = ",".join(f"nats://{one.address}:{NATS_PEER_PORT}" for one in hosts)
-    own = ["-a", host.address, "-p", str(NATS_PORT), "-n", f"n{number}", "-js", "-sd", str(place)]
-    here = f"nats://{host.address}:{NATS_PEER_PORT}"
-    peers = ["--cluster_name", "bench", "-cluster", here, "-routes", routes]
-    return [program("nats-server") or "", *own, *peers]
+def _rate(results: Sequence[Figures], totals: Figures, seconds: float) -> Figures:
+    count = sum(each["count"] for each in results)
+    return {"rate": count / seconds} | per_operation(totals, count)
 
 
-@contextlib.contextmanager
-def servers(kind: str, command: Servers, directory: Path) -> Iterator[Command]:
-    """Run one server on each of three nodes."""
-    with contextlib.ExitStack() as stack:
-        network = stack.enter_context(Network(prefix(), "10.79.0"))
-        hosts = [network.add_host(number) for number in range(1, NODES + 1)]
-        for number, host in enumerate(hosts, start=1):
-            place = directory / str(number)
-            place.mkdir()
-            with open(directory / f"log{number}", "wb") as log:
-                words = host.enter([*NICE, *command(number, host, place, hosts)])
-                process = subprocess.Popen(words, stdout=log, stderr=log)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-
-        def on(number: int, words: Sequence[str]) -> list[str]:
-            # Redis accepts writes only on its primary.
-            return hosts[number - 1].enter([*words, hosts[0 if kind == REDIS else number - 1].address])
-
-        def answers() -> bool:
-            words = on(1, _client("send", kind, 0, 0.0))
-            return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
-
-        wait_until(answers, TIMEOUT, f"{kind} answers", 0.5)
-        yield on
-
-
-def clusters() -> Iterator[tuple[str, Callable[[Path], contextlib.AbstractContextManager[Command]]]]:
-    """Yield the name and cluster factory of each installed system."""
-    yield OURS, aisexec
-    for kind, command, module in ((REDIS, _redis, "redis"), (NATS, _nats, "nats")):
-        if program(f"{kind}-server") and importlib.util.find_spec(module):
-            yield kind, lambda directory, kind=kind, command=command: servers(kind, command, directory)
-    if etcd_program():
-        yield ETCD, etcd
-
-
-def measure(on: Command, kind: str, seconds: float) -> Iterator[tuple[str, dict[str, float]]]:
-    """Run the queue and lock measurements, and yield the name and figures of each."""
-    for senders in SENDERS if kind != ETCD else ():
-        sent = [("send", number, number % (NODES - 1) + 1) for number in range(senders)]
-        read, *counts = _together(on, kind, seconds, [("read", 0, NODES), *sent])
-        each = [one["count"] for one in counts]
-        slowest = min(each) / max(1.0, statistics.mean(each))
-        figures = {"rate": read["count"] / seconds, "age": read["age"]}
-        if senders > 1:
-            figures["slowest"] = slowest
-        yield f"a queue, {senders} sender{'s' * (senders > 1)}", figures
-    for point, (workers, batch) in enumerate(JOBS if kind != ETCD else ()):
-        roles = [("put", point, 1), *(("work", point, NODES - number % NODES) for number in range(workers))]
-        _, *found = _together(on, kind, seconds, roles)
-        how = f"in batches of {batch}" if batch > 1 else "one at a time"
-        yield (
-            f"acknowledged jobs, {workers} worker{'s' * (workers > 1)}, {how}",
-            {"rate": sum(each["count"] for each in found) / seconds},
-        )
-    for lockers in LOCKERS if kind != NATS else ():
-        roles = [("lock", number, number % NODES + 1) for number in range(lockers)]
-        found = _together(on, kind, seconds, roles)
-        yield (
-            f"a lock each, {lockers} program{'s' * (lockers > 1)}",
-            {"rate": sum(each["count"] for each in found) / seconds},
-        )
-
-
-def _together(
-    on: Command, kind: str, seconds: float, roles: Sequence[tuple[str, int, int]]
-) -> list[dict[str, float]]:
-    """Run one client per (role, number, node) in `roles`, start them together, and return their figures."""
-    pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    processes = [
-        subprocess.Popen(on(node, _client(role, kind, number, seconds)), **pipes)
-        for role, number, node in roles
-    ]
-    for process in processes:
-        process.stdout.readline()
-    for process in processes:
-        process.stdin.write("\n")
-        process.stdin.flush()
-    found = []
-    for process in processes:
-        output, _ = process.communicate(timeout=TIMEOUT + seconds)
-        if process.returncode:
-            raise BenchError(f"a client of {kind} ended with status {process.returncode}")
-        found.append(json.loads(output))
-    return found
-
-
-def _client(role: str, kind: str, number: int, seconds: float) -> list[str]:
-    return [*NICE, sys.executable, "-m", "tests.bench.others", role, kind, str(number), str(seconds)]
-
-
-# The client process.
+# The client processes.
 
 
 def send(act: Callable[[bytes], object], seconds: float) -> dict[str, float]:
@@ -195,7 +90,7 @@ def read(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]
     return {"count": count, "age": 1000 * statistics.median(ages)}
 
 
-def put(act: Callable[[Sequence[bytes]], object], batch: int, seconds: float) -> dict[str, float]:
+def put(batch: int, act: Callable[[Sequence[bytes]], object], seconds: float) -> dict[str, float]:
     """Send jobs in batches for `seconds`, and return their count."""
     some = [bytes(SIZE)] * batch
     return {"count": batch * repeat(lambda: act(some), seconds)["count"]}
@@ -219,9 +114,6 @@ def repeat(act: Callable[[], object], seconds: float) -> dict[str, float]:
 
 
 def _own(role: str, name: str, _: str, stack: contextlib.ExitStack) -> Callable[..., object]:
-    from libais import lck, msg
-    from libais.errors import NotExistError, QueueFullError
-
     if role == "lock":
         locks = stack.enter_context(lck.Handle())
         return lambda: locks.exclusive(name).release()
@@ -303,21 +195,3 @@ def _of_etcd(_: str, name: str, address: str, __: contextlib.ExitStack) -> Calla
 
 CLIENTS = {OURS: _own, REDIS: _of_redis, NATS: _of_nats, ETCD: _of_etcd}
 JOB_CLIENTS = {OURS: jobs.of_aisexec, REDIS: jobs.of_redis, NATS: jobs.of_nats}
-ROLES: dict[str, Callable[..., dict[str, float]]] = {"send": send, "read": read, "lock": repeat, "work": work}
-
-
-def client(role: str, kind: str, number: int, seconds: float, address: str = "") -> dict[str, float]:
-    """Connect, wait for the start signal, run the role and return its figures."""
-    with contextlib.ExitStack() as stack:
-        if role in ("put", "work"):
-            act = JOB_CLIENTS[kind](role, f"jobs{number}", JOBS[number][1], address, stack)
-        else:
-            act = CLIENTS[kind](role, f"lock{number}", address, stack)
-        print(flush=True)
-        sys.stdin.readline()
-        return put(act, JOBS[number][1], seconds) if role == "put" else ROLES[role](act, seconds)
-
-
-if __name__ == "__main__":
-    role_, kind_, number_, seconds_, *address_ = sys.argv[1:]
-    print(json.dumps(client(role_, kind_, int(number_), float(seconds_), *address_)))

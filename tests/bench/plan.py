@@ -12,6 +12,7 @@ from aisexec_tools.bench.wire import Mode, Senders
 
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
 """Names of the daemons under test. BEFORE is the aisexec of another checkout."""
+ETCD, REDIS, NATS = "etcd", "redis", "nats"
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
 """Names of the aisexec variants with `secauth: on`."""
 
@@ -39,7 +40,8 @@ HALF = 0.5
 IDLE = "processor of an idle node, token 3000 ms"
 MEMORY = "resident memory"
 FAILOVER = "failover"
-"""Names of the measurements that do not involve a client run."""
+PAUSE = "pause after a power loss"
+"""Names of the measurements that are not a run of the C client."""
 
 
 class Part(StrEnum):
@@ -58,7 +60,13 @@ class Part(StrEnum):
     CURVE = "curve"
     LINK = "link"
     DURABLE = "durable"
+    STORE = "store"
     OTHERS = "others"
+    PAUSE = "pause"
+
+
+PYTHON_PARTS = (Part.DURABLE, Part.STORE, Part.OTHERS, Part.PAUSE)
+"""The parts whose runs are in tests.bench.workloads."""
 
 
 class Point(NamedTuple):
@@ -131,7 +139,8 @@ class Effort:
     """What to measure, for how long and how often.
 
     `seconds` and `warmup` apply to each run. `curve` lists the ring sizes of the scaling curve. `named`
-    selects runs by a substring of their name. `beside` is the checkout that provides BEFORE.
+    selects runs by substrings of their names, and `summary` those of SUMMARY. `alone` leaves out the other
+    systems. `beside` is the checkout that provides BEFORE.
     """
 
     seconds: float = 3.0
@@ -140,24 +149,37 @@ class Effort:
     curve: tuple[int, ...] = CURVE
     curve_rounds: int = 3
     parts: frozenset[Part] = frozenset(Part)
-    named: str = ""
+    named: tuple[str, ...] = ()
+    summary: bool = False
+    alone: bool = False
     transport: str = "udpu"
     beside: Path | None = None
 
     @property
+    def versions(self) -> tuple[str, ...]:
+        """The versions of aisexec under test."""
+        return (OURS,) if self.beside is None else (BEFORE, OURS)
+
+    @property
     def kinds(self) -> tuple[str, ...]:
         """The daemons under test, in the order in which they take turns."""
-        return (STOCK, OURS) if self.beside is None else (STOCK, BEFORE, OURS)
+        return self.versions if self.alone else (STOCK, *self.versions)
+
+    def selects(self, part: Part, name: str) -> bool:
+        """Return True if the run with this name is selected."""
+        return (
+            part in self.parts
+            and (not self.named or any(text in name for text in self.named))
+            and (not self.summary or any((target.part, target.run) == (part, name) for target in SUMMARY))
+        )
 
     def points(self, part: Part) -> list[Point]:
         """Return the selected runs of a part."""
-        return [point for point in points(part) if part in self.parts and self.named in point.name]
+        return [point for point in points(part) if self.selects(part, point.name)]
 
     def wants(self, part: Part) -> bool:
         """Return True if anything in this part is selected."""
-        return bool(self.points(part)) or (
-            part in self.parts and not points(part) and self.named in part.value
-        )
+        return bool(self.points(part)) if points(part) else self.selects(part, part.value)
 
 
 QUICK = Effort(seconds=0.8, warmup=0.2, rounds=1, curve=(2, 4), curve_rounds=1)
@@ -220,3 +242,38 @@ LINK_GOAL = Goal(0.92)
 DURABLE_RATE_GOAL = Goal(2.0)
 DURABLE_LATENCY_GOAL = Goal(0.5, at_least=False)
 """The durable goals are ratios to etcd."""
+
+
+class Target(NamedTuple):
+    """A row of the summary: a figure of a run, and the goal for its ratio to that of `peer`."""
+
+    part: Part
+    run: str
+    peer: str
+    goal: Goal
+    figure: str = "rate"
+    unit: str = "per second"
+    detail: str = ""
+    """Completes the run's name."""
+    peer_figure: str = ""
+    """The peer's figure, if it has another name."""
+
+
+SUMMARY = (
+    *(
+        Target(Part.PAUSE, PAUSE, ETCD, Goal(1.0, at_least=False), client, "s", f", {client}", "store")
+        for client in ("store", "queue", "group")
+    ),
+    Target(Part.STORE, "store, 16 clients", ETCD, Goal(3.0)),
+    Target(Part.STORE, "store, 1 client", ETCD, Goal(0.6, at_least=False), "median", "ms", ", latency"),
+    Target(Part.STORE, "gateway, 1 client", ETCD, Goal(0.8)),
+    Target(Part.STORE, "gateway, 16 clients", ETCD, Goal(1.0)),
+    Target(Part.OTHERS, "acknowledged jobs, 4 workers, one at a time", REDIS, Goal(0.8)),
+    Target(Part.OTHERS, "a queue, 1 sender", REDIS, Goal(0.8)),
+    Target(Part.OTHERS, "a lock each, 16 programs", REDIS, Goal(1.2)),
+    *(
+        Target(part, flood(part, size).name, STOCK, Goal(5.0), detail=detail)
+        for part, sizes, detail in ((Part.KNET, (1600, 8000), ", encrypted knet"), (Part.ONE, (64, 320), ""))
+        for size in sizes
+    ),
+)

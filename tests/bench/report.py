@@ -12,11 +12,21 @@ from dataclasses import asdict
 from pathlib import Path
 
 from aisexec_tools.bench.figures import Spread
-from tests.bench import durable, others
+from tests.bench import others
 from tests.bench.charts import picture
-from tests.bench.plan import BEFORE, NODES, OURS, STOCK, Effort, Part, points
+from tests.bench.counts import GROUPS
+from tests.bench.plan import BEFORE, ETCD, NODES, OURS, STOCK, Effort, Part, points
 from tests.bench.rounds import Measured
-from tests.bench.rows import Row, durable_rows, knet_rows, rows, sealed_rows
+from tests.bench.rows import Row, durable_rows, knet_rows, rows, sealed_rows, summary_rows
+
+COUNTS = {
+    "rotations": ["rotations"],
+    "datagrams": ["datagrams"],
+    "wake-ups": [f"{group}_wakeups" for group in GROUPS],
+    "CPU µs": [f"{group}_cpu" for group in GROUPS],
+}
+"""The figures in each column of counts."""
+COUNTS_LEGEND = f"Counts are for one operation. Wake-ups and CPU time are those of all {' / '.join(GROUPS)}."
 
 
 def number(value: float) -> str:
@@ -31,16 +41,26 @@ def cell(spread: Spread) -> str:
     return f"{number(spread.median)} ({number(spread.least)}-{number(spread.most)})"
 
 
-def markdown(measured: Measured, machine: Mapping[str, object]) -> str:
-    """Return the Markdown report."""
+def markdown(measured: Measured, machine: Mapping[str, object], *, brief: bool = False) -> str:
+    """Return the Markdown report. A brief one has only the summary, if any of its rows was measured."""
     lines = [
-        "# aisexec compared with stock corosync",
+        "# aisexec compared with stock corosync and other systems",
         "",
         *(f"* {key}: {value}" for key, value in machine.items()),
         "",
         "Medians of all rounds, in brackets the extremes.",
         "",
     ]
+    if summary := list(_summary(measured)):
+        lines += ["## Summary", "", COUNTS_LEGEND, "", *summary, ""]
+    if not (brief and summary):
+        lines += _details(measured, machine)
+    lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
+    return "\n".join(lines) + "\n"
+
+
+def _details(measured: Measured, machine: Mapping[str, object]) -> list[str]:
+    lines = []
     if found := list(knet_rows(measured)):
         lines += ["## Transport knet with aes256 and sha256", "", *table(STOCK, OURS, found), ""]
     if found := list(rows(measured)):
@@ -49,11 +69,45 @@ def markdown(measured: Measured, machine: Mapping[str, object]) -> str:
     if sealed := list(sealed_rows(measured)):
         lines += ["## With and without encryption", "", *table("secauth: off", "secauth: on", sealed), ""]
     if found := list(durable_rows(measured)):
-        lines += ["## Durable writes compared with etcd", "", *table(durable.ETCD, OURS, found), ""]
+        lines += ["## Durable writes compared with etcd", "", *table(ETCD, OURS, found), ""]
     if found := list(_others(measured)):
         lines += ["## Queues and locks compared with other systems", "", *found, ""]
-    lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
-    return "\n".join(lines) + "\n"
+    if found := list(_all_counts(measured)):
+        lines += ["## The work for each operation", "", COUNTS_LEGEND, "", *found, ""]
+    return lines
+
+
+def _summary(measured: Measured) -> Iterator[str]:
+    """Yield the table of the targets, with aisexec's counts."""
+    if found := list(summary_rows(measured)):
+        yield f"| | unit | peer | its figure | {OURS} | ratio | goal | reached | {' | '.join(COUNTS)} |"
+        yield f"|---|---|---|--:|--:|--:|--:|---|{'--:|' * len(COUNTS)}"
+    for target, row in found:
+        cells = [row.name, row.unit, target.peer, cell(row.base), cell(row.ours), times(row.ratio)]
+        cells += [str(row.goal), row.verdict, *_counts(measured, OURS, NODES, target.part, target.run)]
+        yield f"| {' | '.join(cells)} |"
+
+
+def _all_counts(measured: Measured) -> Iterator[str]:
+    """Yield the table of the counts of all runs and systems."""
+    runs: dict[tuple[int, Part, str], dict[str, None]] = {}
+    for record in measured.records:
+        if "daemons_cpu" in record.figures:
+            runs.setdefault((record.nodes, record.part, record.point), {})[record.ring] = None
+    if runs:
+        yield f"| part | run | nodes | system | per second | {' | '.join(COUNTS)} |"
+        yield f"|---|---|--:|---|--:|{'--:|' * len(COUNTS)}"
+    for (nodes, part, name), kinds in runs.items():
+        for kind in kinds:
+            rate = measured.spread(kind, nodes, part, name, "rate")
+            cells = [part, name, str(nodes), kind, cell(rate) if rate else ""]
+            yield f"| {' | '.join([*cells, *_counts(measured, kind, nodes, part, name)])} |"
+
+
+def _counts(measured: Measured, kind: str, nodes: int, part: Part, name: str) -> Iterator[str]:
+    for figures in COUNTS.values():
+        spreads = [measured.spread(kind, nodes, part, name, figure) for figure in figures]
+        yield " / ".join(number(one.median) if one else "-" for one in spreads) if any(spreads) else ""
 
 
 def table(base: str, ours: str, found: Sequence[Row]) -> Iterator[str]:
@@ -161,14 +215,15 @@ def write(directory: Path, measured: Measured, effort: Effort, described: Mappin
     everything = {
         "machine": dict(described),
         "effort": {**asdict(effort), "parts": sorted(effort.parts)},
+        "summary": [stored(target.peer, OURS, row) for target, row in summary_rows(measured)],
         "knet": [stored(STOCK, OURS, row) for row in knet_rows(measured)],
         "table": [stored(STOCK, OURS, row) for row in rows(measured)],
         "secauth": [stored("off", "on", row) for row in sealed_rows(measured)],
-        "durable": [stored(durable.ETCD, OURS, row) for row in durable_rows(measured)],
+        "durable": [stored(ETCD, OURS, row) for row in durable_rows(measured)],
         "problems": measured.problems,
         "records": [asdict(record) for record in measured.records],
     }
-    text = markdown(measured, described)
+    text = markdown(measured, described, brief=effort.summary)
     (directory / "bench.json").write_text(json.dumps(everything, indent=1, default=str) + "\n")
     (directory / "bench.md").write_text(text)
     (directory / "bench.svg").write_text(picture(measured))

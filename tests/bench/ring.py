@@ -17,14 +17,14 @@ from aisexec_tools.bench.figures import BenchError, Result
 from aisexec_tools.bench.member import Member
 from aisexec_tools.bench.wire import Mode
 from aisexec_tools.lab import Network, command
+from tests.bench import counts
+from tests.bench.counts import Figures
 from tests.bench.plan import LINK_BITS, SENDER, STOCK, Point
 from tests.harness import process
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.faults import Faults
 from tests.harness.node import ROOT
-
-Figures = dict[str, float]
 
 GROUP = "bench"
 CLIENTS = ROOT / "build" / "bench"
@@ -113,6 +113,8 @@ class Ring:
     ) -> tuple[Figures, list[str]]:
         """Do one run and return its figures and delivery errors. Raise BenchError on failure."""
         pids = self.pids()
+        clients = [member.pid for member in self._members.values()]
+        meter = counts.Meter({counts.DAEMONS: pids, counts.CLIENTS: clients}, self._cluster[1].host)
         began = time.monotonic()
         executives, machine = cpu_of(pids), busy_seconds()
         result = self._members[SENDER].run(
@@ -120,7 +122,7 @@ class Ring:
         )
         executives, machine = cpu_of(pids) - executives, busy_seconds() - machine
         elapsed = time.monotonic() - began
-        figures = figures_of(result)
+        figures = figures_of(result) | counts.per_operation(meter.stop(), result.messages)
         millions = result.messages / 1e6
         if millions:
             figures["cpu"] = executives / millions

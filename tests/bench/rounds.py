@@ -12,7 +12,8 @@ from pathlib import Path
 
 from aisexec_tools.bench.figures import BenchError, Spread
 from aisexec_tools.bench.wire import Mode
-from tests.bench import durable, others
+from tests.bench import systems, workloads
+from tests.bench.counts import Figures
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -22,6 +23,7 @@ from tests.bench.plan import (
     LOST_PERCENT,
     MEMORY,
     NODES,
+    PYTHON_PARTS,
     SEALED,
     STOCK,
     Effort,
@@ -29,7 +31,7 @@ from tests.bench.plan import (
     Point,
     flood,
 )
-from tests.bench.ring import Figures, Ring
+from tests.bench.ring import Ring
 
 ATTEMPTS = 2
 """Number of attempts to form a ring."""
@@ -38,7 +40,7 @@ THREE_NODES = (Part.ONE, Part.ALL, Part.LATENCY, Part.MEMORY, Part.FAILOVER)
 DEFAULT_TOKEN = 3000
 IDLE_SECONDS = 20.0
 """Duration of the idle measurement. It is long because an idle node rarely uses a clock tick."""
-QUIET = ("share", "p90", "p999", "longest")
+QUIET = ("share", "p90", "p999", "longest", "_wakeups")
 """Figures that are stored but not shown in the progress output."""
 
 
@@ -105,20 +107,20 @@ class Bench:
                 self._with_ring(self._beside_busy_programs, {Part.BUSY}, kind)
             for kind in self._effort.kinds:
                 self._with_ring(self._lossy, {Part.LOSSY}, kind)
-            for kind in self._effort.kinds[1:]:
+            for kind in self._effort.versions:
                 for either in (kind, SEALED[kind]):
                     body = partial(self._points, part=Part.SECAUTH)
                     self._with_ring(body, {Part.SECAUTH}, either, encrypted=either != kind)
             for kind in self._effort.kinds:
                 body = partial(self._points, part=Part.LINK)
                 self._with_ring(body, {Part.LINK}, kind, transport="udp", limited=True)
-            if self._effort.wants(Part.DURABLE):
-                self._durable()
-            if self._effort.wants(Part.OTHERS):
-                self._others()
+            for part in PYTHON_PARTS:
+                self._workloads(part)
             for nodes in self._effort.curve if number <= self._effort.curve_rounds else ():
                 for kind in self._effort.kinds:
                     self._with_ring(partial(self._points, part=Part.CURVE), {Part.CURVE}, kind, nodes)
+        if not self.measured.records and not self.measured.problems:
+            self._problem("no run is selected; docs/internals/benchmark.md has their names")
         return self.measured
 
     def _with_ring(
@@ -168,29 +170,23 @@ class Bench:
         if self._effort.wants(Part.FAILOVER):
             self._keep(ring, Part.FAILOVER, FAILOVER, 0, {"seconds": ring.failover()})
 
-    def _durable(self) -> None:
-        """Measure durable writes on etcd and aisexec. Skip both if etcd is not installed."""
-        if durable.etcd_program() is None:
-            progress("etcd is missing, so durable writes are left out: install etcd-server")
-            return
-        for kind, cluster in durable.CLUSTERS.items():
+    def _workloads(self, part: Part) -> None:
+        """Do the selected runs of a part on a new cluster of each system. Skip one that is not installed."""
+        for kind, selected in workloads.selected(self._effort, part).items():
+            if lacking := systems.missing(kind):
+                progress(f"{kind} is left out: install {lacking}")
+                continue
             try:
-                with tempfile.TemporaryDirectory(prefix="aisexec-bench-") as name, cluster(Path(name)) as on:
-                    for clients in durable.CLIENTS:
-                        figures = durable.measure(on, kind, clients, self._effort.seconds)
-                        self._note(kind, NODES, Part.DURABLE, durable.point(clients), durable.SIZE, figures)
+                with (
+                    # /tmp may be in memory.
+                    tempfile.TemporaryDirectory(prefix="aisexec-bench-", dir="/var/tmp") as directory,
+                    systems.start(kind, Path(directory), defaults=part is Part.PAUSE) as system,
+                ):
+                    for workload in selected:
+                        figures = workload.measure(system, self._effort.seconds)
+                        self._note(kind, NODES, part, workload.name, 0, figures)
             except (AssertionError, BenchError) as error:
-                self._problem(f"{kind}, durable writes: {error}")
-
-    def _others(self) -> None:
-        """Measure queues and locks on each installed system."""
-        for kind, cluster in others.clusters():
-            try:
-                with tempfile.TemporaryDirectory(prefix="aisexec-bench-") as name, cluster(Path(name)) as on:
-                    for what, figures in others.measure(on, kind, self._effort.seconds):
-                        self._note(kind, NODES, Part.OTHERS, what, others.SIZE, figures)
-            except (AssertionError, BenchError) as error:
-                self._problem(f"{kind}, queues and locks: {error}")
+                self._problem(f"{kind}, {part}: {error}")
 
     def _idle(self, ring: Ring) -> None:
         self._keep(ring, Part.IDLE, IDLE, 0, {"percent": ring.idle(IDLE_SECONDS)})

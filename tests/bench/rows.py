@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from aisexec_tools.bench.figures import Spread, ratio
 from aisexec_tools.bench.wire import Mode
-from tests.bench import durable
 from tests.bench.plan import (
     BEFORE,
     BUSY_PROGRAMS,
@@ -15,6 +14,7 @@ from tests.bench.plan import (
     CURVE_GOAL,
     DURABLE_LATENCY_GOAL,
     DURABLE_RATE_GOAL,
+    ETCD,
     FAILOVER,
     IDLE,
     IDLE_GOAL,
@@ -30,9 +30,11 @@ from tests.bench.plan import (
     SEALED_GOAL,
     SEALED_LATENCY_GOAL,
     STOCK,
+    SUMMARY,
     Goal,
     Part,
     Point,
+    Target,
     curve_goal,
     knet_goal,
     latency_goal,
@@ -40,6 +42,7 @@ from tests.bench.plan import (
     throughput_goal,
 )
 from tests.bench.rounds import Measured
+from tests.bench.workloads import WORKLOADS
 
 PERCENTILES = {"p50": "median", "p99": "p99"}
 PLACES = {"self": "sender", "remote": "slowest other", **{f"node{node}": f"node {node}" for node in OTHERS}}
@@ -172,18 +175,25 @@ def sealed_rows(measured: Measured) -> Iterator[Row]:
 
 
 def durable_rows(measured: Measured) -> Iterator[Row]:
-    """Yield the rows that compare durable writes with etcd."""
-    for clients in durable.CLIENTS:
-        for figure, unit, goal in (
-            ("rate", "writes/s", DURABLE_RATE_GOAL),
-            ("median", "ms", DURABLE_LATENCY_GOAL),
+    """Yield the rows that compare durable writes with etcd. SUMMARY has the goals of the store."""
+    for part, name, *_ in WORKLOADS:
+        for figure, detail, unit, goal in (
+            ("rate", "", "writes/s", DURABLE_RATE_GOAL),
+            ("median", ", median latency", "ms", DURABLE_LATENCY_GOAL),
         ):
-            point = durable.point(clients)
-            base, ours = (
-                measured.spread(kind, NODES, Part.DURABLE, point, figure) for kind in (durable.ETCD, OURS)
-            )
-            if base is not None and ours is not None:
-                yield Row(point if figure == "rate" else f"{point}, median latency", unit, base, ours, goal)
+            base, ours = (measured.spread(kind, NODES, part, name, figure) for kind in (ETCD, OURS))
+            if part in (Part.DURABLE, Part.STORE) and base is not None and ours is not None:
+                yield Row(name + detail, unit, base, ours, goal if part is Part.DURABLE else None)
+
+
+def summary_rows(measured: Measured) -> Iterator[tuple[Target, Row]]:
+    """Yield the targets that were measured on both sides, each with its row."""
+    for target in SUMMARY:
+        run = NODES, target.part, target.run
+        base = measured.spread(target.peer, *run, target.peer_figure or target.figure)
+        ours = measured.spread(OURS, *run, target.figure)
+        if base is not None and ours is not None:
+            yield target, Row(target.run + target.detail, target.unit, base, ours, target.goal)
 
 
 def _cpu(measured: Measured) -> Iterator[Row]:

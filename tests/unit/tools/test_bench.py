@@ -26,7 +26,7 @@ from aisexec_tools.bench.figures import (
 )
 from aisexec_tools.bench.profiling import by_function, by_package, parse_folded, summary
 from aisexec_tools.bench.wire import Mode, Report, Senders
-from tests.bench import durable, others, plan, report
+from tests.bench import plan, report, systems
 from tests.bench.charts import picture
 from tests.bench.plan import BEFORE, OURS, STOCK, Goal, Part, points
 from tests.bench.ring import figures_of
@@ -110,15 +110,14 @@ class TestWire:
         assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
-NO_RUNS = (Part.DURABLE, Part.OTHERS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
+NO_RUNS = (*plan.PYTHON_PARTS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 
 @pytest.fixture(autouse=True, scope="module")
 def no_others() -> Iterator[None]:
     """Skip the comparisons with other systems, which would start real clusters."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(durable, "etcd_program", lambda: None)
-        patch.setattr(others, "clusters", lambda: iter(()))
+        patch.setattr(systems, "missing", lambda kind: "a real cluster")
         yield
 
 
@@ -210,7 +209,7 @@ class TestRounds:
         assert "aisexec/before" in report.markdown(measured, {})
 
     def test_named_selects_a_single_run(self) -> None:
-        effort = plan.Effort(rounds=1, named="half load, 64")
+        effort = plan.Effort(rounds=1, named=("half load, 64",))
         measured = Bench(effort, FakeRing).run()  # type: ignore[arg-type]
         assert [(r.ring, r.point.split(",")[0]) for r in measured.records] == [
             (STOCK, "throughput"),

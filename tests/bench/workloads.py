@@ -1,0 +1,69 @@
+"""The runs with Python clients, which compare aisexec with etcd, Redis and NATS."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from tests.bench import durable, others, pause
+from tests.bench.counts import Figures
+from tests.bench.plan import ETCD, NATS, OURS, PAUSE, REDIS, Effort, Part
+from tests.bench.systems import System
+
+
+class Workload(NamedTuple):
+    """One run. A goal refers to the first of its `peers`. `measure` takes the system and the seconds."""
+
+    part: Part
+    name: str
+    peers: tuple[str, ...]
+    measure: Callable[[System, float], Figures]
+
+
+def _many(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count > 1)}"
+
+
+def _queue(senders: int) -> Workload:
+    name = f"a queue, {_many(senders, 'sender')}"
+    return Workload(Part.OTHERS, name, (REDIS, NATS), partial(others.measure_queue, senders))
+
+
+def _locks(lockers: int) -> Workload:
+    name = f"a lock each, {_many(lockers, 'program')}"
+    return Workload(Part.OTHERS, name, (REDIS, ETCD), partial(others.measure_locks, lockers))
+
+
+def _jobs(workers: int, batch: int) -> Workload:
+    how = f"in batches of {batch}" if batch > 1 else "one at a time"
+    name = f"acknowledged jobs, {_many(workers, 'worker')}, {how}"
+    return Workload(Part.OTHERS, name, (REDIS, NATS), partial(others.measure_jobs, workers, batch))
+
+
+WORKLOADS = (
+    *(
+        Workload(part, f"{name}, {_many(clients, 'client')}", (ETCD,), partial(measure, clients))
+        for part, name, measure in (
+            (Part.DURABLE, "durable writes", partial(durable.measure, durable.to_checkpoint)),
+            (Part.STORE, "store", partial(durable.measure, durable.to_store)),
+            (Part.STORE, "gateway", durable.measure_gateway),
+        )
+        for clients in durable.CLIENTS
+    ),
+    *map(_queue, others.SENDERS),
+    *(_jobs(workers, batch) for workers, batch in others.JOBS),
+    *map(_locks, others.LOCKERS),
+    Workload(Part.PAUSE, PAUSE, (ETCD,), pause.measure),
+)
+
+
+def selected(effort: Effort, part: Part) -> dict[str, list[Workload]]:
+    """Return the selected runs of a part for each system. Single runs are compared only with one peer."""
+    most = 0 if effort.alone else 1 if effort.named or effort.summary else None
+    found: dict[str, list[Workload]] = {}
+    for workload in WORKLOADS:
+        if workload.part is part and effort.selects(part, workload.name):
+            for kind in (*workload.peers[:most], OURS):
+                found.setdefault(kind, []).append(workload)
+    return found
