@@ -45,7 +45,7 @@ class Failover(Cluster):
         """Create the cluster. `keys` are extra cmap keys; `quorum` is None for no quorum provider."""
         times = {
             f"runtime.config.totem.{name}": u32(round(getattr(settings, name) * 1000))
-            for name in ("token", "consensus")
+            for name in ("token", "consensus", "early_token", "lease")
         }
         options = ExecutiveOptions(
             votequorum=quorum is not None,

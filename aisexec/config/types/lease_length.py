@@ -17,9 +17,12 @@ DRIFT_COVERED: Final = 2.0
 """Seconds of a lease whose drift fits into STOPPING, of which killing a client takes 0.7 s."""
 
 
-def lease_length(token: float, consensus: float) -> float:
-    """Return the lease length for Totem's token and consensus timeouts, all in seconds."""
-    return token + consensus + SPARE
+def lease_length(token: float, consensus: float, separate: float = 0.0) -> float:
+    """Return the lease length for Totem's timeouts and `totem.lease`, all in seconds.
+
+    The members must keep their leases while they form a ring, so a separate lease can only be longer.
+    """
+    return max(token + consensus + SPARE, separate)
 
 
 def with_drift(seconds: float) -> float:

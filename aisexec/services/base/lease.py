@@ -30,6 +30,8 @@ The token rotation caused by the first node's renewal then renews the leases of 
 PAUSE_MIN: Final = 0.5
 """A renewal that is this many seconds late shows that the daemon or its machine was paused."""
 
+LEASE_KEY: Final = "runtime.config.totem.lease"
+
 _MICROSECOND = 1e-6
 
 
@@ -38,11 +40,16 @@ def token_timeout(context: Context) -> float:
     return context.map.number("runtime.config.totem.token", 3000) / 1000
 
 
+def separate_lease(context: Context) -> float:
+    """Return `totem.lease` in seconds, or 0 if the lease follows from Totem's timeouts."""
+    return context.map.number(LEASE_KEY, 0) / 1000
+
+
 def configured_lease(context: Context) -> float:
-    """Return the lease, in seconds, that this node's Totem timeouts call for. The ledger has to confirm it.
+    """Return the lease, in seconds, that this node's configuration calls for. The ledger has to confirm it.
     """
     consensus = context.map.number("runtime.config.totem.consensus", 3600)
-    return lease_length(token_timeout(context), consensus / 1000)
+    return lease_length(token_timeout(context), consensus / 1000, separate_lease(context))
 
 
 class Lease:

@@ -1,8 +1,8 @@
 """Shortens the failover from a node that its fence device reports as powered off.
 
-Such a node cannot answer Totem, and cannot fence its peer, so neither the consensus timeout nor `fence_delay`
-serves a purpose. The report is no proof: it is obtained outside a term, and the node may boot right after it.
-The next term fences the node as it fences any other.
+Such a node cannot answer Totem, return with its services or fence its peer. So the consensus timeout, the wait
+for a separate lease and `fence_delay` serve no purpose. The report is no proof: it may be obtained outside a
+term, and the node may boot right after it. A term fences the node as it fences any other.
 """
 
 from __future__ import annotations
@@ -25,17 +25,25 @@ ANSWER_TIME: Final = 0.1
 class PowerStatus:
     """Asks the fence devices about the members that are missing while a new ring is being formed.
 
-    `candidates` returns the names of the members that may be asked about, by node id.
+    `candidates` returns the names of the members that may be asked about, by node id. `on_off` is called
+    when a node that has already left the ring is reported off.
     """
 
     def __init__(
-        self, context: Context, fencing: Fencing, candidates: Callable[[], Mapping[int, str]]
+        self,
+        context: Context,
+        fencing: Fencing,
+        candidates: Callable[[], Mapping[int, str]],
+        on_off: Callable[[], None],
     ) -> None:
         self._context = context
         self._fencing = fencing
         self._candidates = candidates
+        self._on_off = on_off
         self._timer: Alarm | None = None
         self._queries: list[PowerQuery] = []
+        self._asked: dict[int, PowerQuery | None] = {}
+        """The queries about absent nodes in this ring."""
         self._off_until: dict[int, float] = {}
         """When each report expires. A node that boots waits for a lease before it fences a missing peer."""
 
@@ -59,6 +67,17 @@ class PowerStatus:
         for query in self._queries:
             query.cancel()
         self._timer, self._queries = None, []
+        self.ask_about({})
+
+    def ask_about(self, names: Mapping[int, str]) -> None:
+        """Ask once about each of these absent nodes, and drop the queries about all others."""
+        for nodeid in self._asked.keys() - names.keys():
+            if query := self._asked.pop(nodeid):
+                query.cancel()
+        for nodeid in sorted(names.keys() - self._asked.keys()):
+            expires_at = self._context.now + configured_lease(self._context)
+            on_answer = partial(self._on_answer, nodeid, names[nodeid], expires_at)
+            self._asked[nodeid] = self._fencing.ask_is_off(nodeid, names[nodeid], on_answer)
 
     def _ask(self) -> None:
         context, names = self._context, self._candidates()
@@ -77,4 +96,7 @@ class PowerStatus:
         if is_off:
             self._context.log(LOG_NOTICE, f"The fence device reports that {name} is powered off")
             self._off_until[nodeid] = expires_at
-            self._context.stop_awaiting(self._off_until.keys())
+            if nodeid in self._context.members:
+                self._context.stop_awaiting(self._off_until.keys())
+            else:
+                self._on_off()

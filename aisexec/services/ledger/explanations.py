@@ -131,7 +131,9 @@ class Explanations:
             return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
         may_fence = fences.fencing.config.is_configured and not absence.wait.is_cut_off
         if may_fence and not self._facts.services.is_in_maintenance(nodeid):
-            return fences.fencing.progress(nodeid) or f"fencing of {name}"
+            seconds = fences.grace(nodeid)
+            when = f", unless it returns within its lease, in {seconds:.1f} s" if seconds else ""
+            return fences.fencing.progress(nodeid) or f"fencing of {name}{when}"
         cause = ", because its fence has cut no power" if absence.wait.is_cut_off else ""
         return f"{name} to rejoin{cause}; {advice}"
 

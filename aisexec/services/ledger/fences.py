@@ -7,6 +7,7 @@ from math import inf
 from typing import NamedTuple
 
 from aisexec.config.types.lease_length import takeover_time
+from aisexec.services.base.lease import separate_lease
 from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.failed_stops import MemberFences
@@ -48,7 +49,7 @@ class Fences:
         self.decision = Decision()
         self.fencing = Fencing(monitor, lambda: self.decision.term is not None, self._on_fenced, self._record)
         self.unfencing = Unfencing(self.fencing.tasks)
-        self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates)
+        self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self._member_fences = MemberFences(context, self.fencing, update)
         self.is_leader: Callable[[str], bool] = lambda name: False
         """Says whether the key-value store names a node as the one that wins a fence race."""
@@ -224,6 +225,7 @@ class Fences:
         self._assign_tests(is_fence_due=bool(candidates or to_remove))
         starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
         if not decision.is_deciding:
+            self.power_status.ask_about({one: self.name_of(one) for one in starts or () if self.grace(one)})
             due = (nodeid for nodeid, start in (starts or {}).items() if start <= context.now)
             self.fencing.set_targets({nodeid: self.name_of(nodeid) for nodeid in due}, self._delay)
         for nodeid in sorted(to_remove) if starts is not None else ():
@@ -249,8 +251,29 @@ class Fences:
             is_useful = nodeid in self._facts.fenceable or absence.needs_proof & ~wait.released
             if is_useful and not (is_fenced or is_spared):
                 # When the cluster starts, a node that is merely slow to boot gets one lease of time.
-                start = -inf if wait.was_member or nodeid in self.lost_at else wait.until
+                start = self._grace_end(nodeid) if self.has_joined(nodeid) else wait.until
                 yield nodeid, max(start, self._restart_deadlines.get(nodeid, -inf))
+
+    def waits_for_lease(self, nodeid: int) -> bool:
+        """Return True if a node that is lost may return within its lease, and is not fenced before.
+
+        A lease that follows from Totem's timeouts adds nothing to the time that the ring has waited already.
+        """
+        is_unleased = self._facts.memory.charters.ever_unleased_for(nodeid)
+        return bool(separate_lease(self._context)) and not is_unleased
+
+    def _grace_end(self, nodeid: int) -> float:
+        if not self.waits_for_lease(nodeid) or self.power_status.is_reported_off(nodeid):
+            return -inf
+        # The wait of rule RELEASE also allows for stopping, which a fence makes unnecessary.
+        lease = self._facts.memory.charters.awaited_lease
+        return self.decision.absences[nodeid].wait.until - takeover_time(lease) + lease
+
+    def grace(self, nodeid: int) -> float:
+        """Return the seconds that a lost node still has to return before it is fenced."""
+        if nodeid not in self.decision.absences or not self.has_joined(nodeid):
+            return 0.0
+        return max(0.0, self._grace_end(nodeid) - self._context.now)
 
     def _delay(self, nodeid: int) -> float:
         is_off = self.power_status.is_reported_off(nodeid)

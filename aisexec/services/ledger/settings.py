@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from aisexec.services.base.lease import configured_lease
+from aisexec.services.base.lease import LEASE_KEY, configured_lease
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.votequorum import view
 from aisexec.services.fencing.fencer import FenceConfig
@@ -15,8 +15,8 @@ from aisexec.services.ledger.facts import Status
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
 
 KEYS: Final = (
-    "runtime.config.totem.token", "runtime.config.totem.consensus", *TAKEOVER_KEYS.values(), "amf.fence",
-    "amf.fence_required", *view.KEYS,
+    "runtime.config.totem.token", "runtime.config.totem.consensus", LEASE_KEY, *TAKEOVER_KEYS.values(),
+    "amf.fence", "amf.fence_required", *view.KEYS,
 )  # fmt: skip
 """The prefixes of the cmap keys on which the charter depends."""
 

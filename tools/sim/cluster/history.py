@@ -401,6 +401,8 @@ class History:
     network_faults: list[NetworkFault] = field(default_factory=list)
     disturbances: list[tuple[float, float]] = field(default_factory=list)
     """In a run with AMF, the period for which each step of the plan acts."""
+    steps: list[tuple[float, str, tuple[str, ...]]] = field(default_factory=list)
+    """The time, the verb and the arguments of each step that was executed."""
     forecasts: list[Forecast] = field(default_factory=list)
     drift: float = 0.0
     """The most by which a node's clock runs fast or slow, as a fraction."""
@@ -429,6 +431,8 @@ class History:
     """The time when each node's quorum device last reached the arbiter after a break."""
     takeover_time: float = 0.0
     """The seconds after a ring has formed by which the longest lease of any absent node has expired."""
+    separate_lease: float = 0.0
+    """The lease in seconds if `totem.lease` sets it, or else 0."""
     fences_broken: bool = False
     """True if the plan made fence devices fail or lie."""
     alive: tuple[int, ...] = ()

@@ -220,7 +220,9 @@ class Simulation:
         token, consensus = settings.token * factor, settings.consensus * factor
         self.settings = replace(settings, token=token, consensus=consensus)
         """The timeouts of the slowest node, on which the run's deadlines are based."""
-        history.takeover_time = takeover_time(lease_length(token, consensus)) * (1 + plan.network.drift)
+        lease = lease_length(token, consensus, settings.lease)
+        history.takeover_time = takeover_time(lease) * (1 + plan.network.drift)
+        history.separate_lease = lease if settings.lease else 0.0
         self._usual_token = settings.token
 
     def run(self) -> Result:

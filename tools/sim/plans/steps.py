@@ -56,6 +56,7 @@ class StepRunner:
 
     def _do(self, step: Step, action: Callable[[], None]) -> None:
         self.network.mark(None, "work" if step.verb in _WORK else "fault", str(step).split(" ", 1)[1])
+        self.network.history.steps.append((self.network.now, step.verb, step.arguments))
         if "amf" in self.network.services:
             note_step(self.network, self.plan, step)
         action()

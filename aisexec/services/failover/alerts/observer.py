@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import EventKind, Instance
+from aisexec.services.base.lease import separate_lease
 from aisexec.services.base.service import Context
 from aisexec.services.failover.alerts.commands import printable
 from aisexec.services.failover.alerts.held import Held, held_here
@@ -137,14 +138,18 @@ class Observer:
     def _state(self, subject: str) -> str | None:
         return self._history.reported[subject].state if subject in self._history.reported else None
 
-    def _is_due(self, subject: str, state: str, *, in_transition: bool = False) -> bool:
-        """Return True if a subject has differed from its reported state for long enough."""
+    def _is_due(self, subject: str, state: str, *, in_transition: bool = False, is_cut: bool = False) -> bool:
+        """Return True if a subject has differed from its reported state for long enough.
+
+        `is_cut` says that a lost node may be the cause, which is harmless if it is back within its lease.
+        """
         now, before = self._context.now, self._state(subject)
+        settle_time = max(SETTLE_TIME, separate_lease(self._context) * is_cut)
         if state == before:
             self._differs_since.pop(subject, None)
         if state == before or before is None or in_transition:
             self._settled_since.pop(subject, None)
-        elif now >= self._settled_since.setdefault(subject, now) + SETTLE_TIME:
+        elif now >= self._settled_since.setdefault(subject, now) + settle_time:
             return True
         return state != before and now >= self._differs_since.setdefault(subject, now) + TRANSITION_TIME
 
@@ -189,7 +194,7 @@ class Observer:
                 if advice and self._is_due(QUORUM, state):
                     text = f"The daemon on {view.names[view.nodeid]} has restarted. {advice}"
                     yield self._event(QUORUM, state, EventKind.QUORUM_LOST, text, nodeid=view.nodeid)
-        elif self._is_due(QUORUM, state):
+        elif self._is_due(QUORUM, state, is_cut=state == LOST):
             kind, text = EventKind.QUORUM_REGAINED, f"Quorum is regained, with {members}."
             if state == LOST:
                 others = view.named(view.absences) or "the other voters"
@@ -217,7 +222,12 @@ class Observer:
             yield self._event(subject, FENCED, EventKind.NODE_FENCED, text, "", nodeid)
         elif before not in (None, PRESENT):
             self._is_due(subject, before)  # its return has not lasted
-        elif self._is_due(subject, LOST, in_transition=self._ledger.fences.is_restarting(nodeid)):
+        elif self._is_due(
+            subject,
+            LOST,
+            in_transition=self._ledger.fences.is_restarting(nodeid),
+            is_cut=not view.absences[nodeid].is_off,
+        ):
             health = node_health(view, nodeid)
             if view.absences[nodeid].is_off and before is not None:
                 yield self._event(subject, LEFT, EventKind.NODE_LEFT, f"{name} has shut down.", "", nodeid)
@@ -286,12 +296,13 @@ class Observer:
     def _of_health(self, view: View, instance: Instance, health: ServiceHealth) -> Iterator[Change]:
         subject, state = HEALTH + health.name, health.state.name
         before = self._state(subject)
+        is_cut = health.state is Health.DEGRADED and any(one.awaited for one in view.absences.values())
         if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
             kind = EventKind.SERVICE_STARTED if health.state is Health.HEALTHY else EventKind.SERVICE_STOPPED
             yield self._baseline(subject, state, kind, f"{health.name} is {state.lower()}.", health.name)
         elif health.state in (Health.FAILED, Health.UNKNOWN) and _is_left_to_operator(view, instance):
             self._is_due(subject, before or "")  # the time to recover begins when maintenance ends
-        elif self._is_due(subject, state, in_transition=health.in_transition):
+        elif self._is_due(subject, state, in_transition=health.in_transition, is_cut=is_cut):
             if health.state in _PROBLEMS:
                 kind, words = _PROBLEMS[health.state]
                 text = f"{health.name} {words}. {health.reason} {health.next_step}"

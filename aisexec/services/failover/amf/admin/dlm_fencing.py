@@ -2,7 +2,8 @@
 
 The only proof is the ledger's: a fence device or an operator has confirmed that the node is off. The ledger
 obtains that for a lost node by itself. A fence is requested here only if the ledger will not, because it has
-released the node without one, or because the node is a member that may still hold DLM's locks.
+released the node without one, or because the node is a member that may still hold DLM's locks. It is also
+requested while the ledger waits for a separate lease, because DLM cannot take a node back with its locks.
 """
 
 from __future__ import annotations
@@ -100,10 +101,12 @@ class DlmFencing:
         if self._status.table.is_in_maintenance(nodeid):
             return f"the maintenance of {name} to end; to recover before that, {confirm}"
         fences = ledger.fences
-        if nodeid in {*ledger.decision.awaited(Use.ALL), *fences.known_off, *fences.failed_stops}:
+        config = fences.fencing.config
+        powers_off = config.is_configured and config.has_device(nodeid) and config.always_powers_off(nodeid)
+        is_due = nodeid in ledger.decision.awaited(Use.ALL) and not (powers_off and fences.grace(nodeid))
+        if is_due or nodeid in {*fences.known_off, *fences.failed_stops}:
             return f"fencing of {name}"
-        config = ledger.fences.fencing.config
-        if not (config.is_configured and config.has_device(nodeid) and config.always_powers_off(nodeid)):
+        if not powers_off:
             return f"an operator, because fencing does not power off {name}; {confirm}"
         # Two nodes whose partition has healed each ask about the other.
         grace = MEMBER_GRACE + ledger.fences.race_delay(context.nodeid, nodeid)

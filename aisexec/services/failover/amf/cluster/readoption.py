@@ -11,7 +11,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-from aisexec.services.base.lease import token_timeout
+from aisexec.services.base.lease import separate_lease, token_timeout
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -21,7 +21,9 @@ from aisexec.services.failover.amf.table.state import is_adoptable
 from aisexec.totem.types import LOG_NOTICE
 
 HELLO_TIMEOUT_MIN: Final = 1.0
-"""Seconds that a claim waits for the other members' hellos, unless the token timeout is longer."""
+"""Seconds that a claim waits for the other members' hellos, unless the token timeout or half of a separate
+lease is longer.
+"""
 
 
 class ReadoptionState(Enum):
@@ -110,7 +112,7 @@ class Readoption:
             self._cancel_timeout()
             return running
         elif self._timeout is None:  # a hello is lost if a reload overtakes it
-            seconds = max(HELLO_TIMEOUT_MIN, token_timeout(self._context))
+            seconds = max(HELLO_TIMEOUT_MIN, token_timeout(self._context), separate_lease(self._context) / 2)
             self._timeout = self._context.call_later(seconds, self._refuse)
         return None
 
