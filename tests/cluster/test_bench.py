@@ -165,3 +165,16 @@ def test_one_round_measures_both_daemons(tmp_path: Path, monkeypatch: pytest.Mon
     ]
     assert all(r.figures["rate"] > 0 and r.figures["cpu"] > 0 for r in measured.records if r.part == Part.ALL)
     report.write(tmp_path, measured, QUICK, report.machine())
+
+
+@pytest.mark.executed
+@pytest.mark.tier("all")
+def test_the_work_of_a_write_through_the_gateway_is_counted() -> None:
+    need("aaa")
+    measured = Bench(Effort(1.0, rounds=1, named=("gateway, 1 client",), alone=True)).run()
+    assert measured.problems == []
+    [record] = measured.records
+    for columns in report.COUNTS.values():
+        assert all(record.figures[name] > 0 for name in columns), record
+    # Each of the three nodes passes the token on. A few rotations fall between the two kinds of readings.
+    assert record.figures["datagrams"] > 2 * record.figures["rotations"]

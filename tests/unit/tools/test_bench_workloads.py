@@ -1,0 +1,107 @@
+"""The benchmark's runs with Python clients: their selection, the summary, and the length of a pause."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from libais.errors import TryAgainError
+from tests.bench import pause, report, systems, workloads
+from tests.bench.__main__ import parse
+from tests.bench.plan import ETCD, NATS, OURS, PYTHON_PARTS, REDIS, SUMMARY
+from tests.bench.rounds import Bench
+
+pytestmark = pytest.mark.tier("test")
+
+
+@pytest.fixture
+def started(monkeypatch):
+    """Replace the clusters, and return the list of those that start. aisexec's rates are 100, 900 and 200."""
+    kinds = []
+    rates = itertools.cycle((100.0, 900.0, 200.0))
+
+    def start(kind, directory, defaults):
+        kinds.append(kind)
+        return contextlib.nullcontext(kind)
+
+    def measure(kind, seconds):
+        if kind != OURS:
+            return {"rate": 100.0, "median": 2.0, "store": 2.0, "daemons_cpu": 1.0}
+        counts = {"rotations": 8.0, "datagrams": 25.0, "daemons_wakeups": 30.0, "clients_wakeups": 1.0}
+        pauses = {"store": 1.0, "queue": 2.0, "group": 3.0}
+        return {"rate": next(rates), "median": 1.0, "daemons_cpu": 700.0, **counts, **pauses}
+
+    monkeypatch.setattr(systems, "missing", lambda kind: "")
+    monkeypatch.setattr(systems, "start", start)
+    replaced = [one._replace(measure=measure) for one in workloads.WORKLOADS]
+    monkeypatch.setattr(workloads, "WORKLOADS", replaced)
+    return kinds
+
+
+def run(*words):
+    effort, _ = parse(["--rounds", "1", *words])
+    return Bench(effort, make_ring=None).run(), effort
+
+
+def test_the_summary_selects_exactly_the_runs_of_its_targets():
+    effort, _ = parse(["--summary"])
+    ours = (workloads.selected(effort, part).get(OURS, ()) for part in PYTHON_PARTS)
+    runs = {(one.part, one.name) for one in itertools.chain(*ours)}
+    runs |= {(part, point.name) for part in effort.parts for point in effort.points(part)}
+    assert runs == {(target.part, target.run) for target in SUMMARY}
+
+
+@pytest.mark.parametrize(
+    ("words", "kinds", "records"),
+    [
+        (["--named", "store, 1 client"], [ETCD, OURS], 2),
+        (["--named", "a lock each, 16", "a queue, 1 sender"], [REDIS, OURS], 4),
+        (["--named", "gateway", "--alone"], [OURS], 2),
+        (["--only", "others"], [REDIS, NATS, OURS, ETCD], 24),
+    ],
+)
+def test_only_the_clusters_of_the_selected_runs_start(started, words, kinds, records):
+    measured, _ = run(*words)
+    assert (started, len(measured.records), measured.problems) == (kinds, records, [])
+
+
+def test_a_name_that_selects_nothing_is_a_problem(started):
+    assert "no run is selected" in run("--named", "stroe")[0].problems[0]
+
+
+def test_the_summary_has_the_ratio_of_the_medians_and_the_counts(started, tmp_path):
+    text = report.write(tmp_path, *run("--summary", "--rounds", "3", "--named", "store, 16"), {})
+    _heading, _rule, row = (line for line in text.splitlines() if line.startswith("|"))
+    assert row == (
+        "| store, 16 clients | per second | etcd | 100 (100-100) | 200 (100-900) | 2.00 | ≥ 3 | no"
+        " | 8 | 25 | 30 / - / 1 | 700 / - / - |"
+    )
+
+
+def test_each_pause_is_compared_with_that_of_etcd(started, tmp_path):
+    report.write(tmp_path, *run("--only", "pause"), {})
+    rows = json.loads((tmp_path / "bench.json").read_text())["summary"]
+    assert [(row["ratio"], row["reached"]) for row in rows] == [(0.5, "yes"), (1.0, "yes"), (1.5, "no")]
+
+
+@pytest.mark.parametrize("outage", [3.0, 20.0])
+@pytest.mark.parametrize("blocks", [False, True])
+def test_the_gap_covers_failed_attempts_and_may_outlast_the_run(monkeypatch, outage, blocks):
+    now = 0.0
+
+    def sleep(seconds):
+        nonlocal now
+        now += seconds
+
+    def act(data):
+        if 2 <= now < 2 + outage:
+            if not blocks:
+                raise TryAgainError("no ring")
+            sleep(2 + outage - now)
+
+    monkeypatch.setattr(pause, "time", SimpleNamespace(monotonic=lambda: now, sleep=sleep))
+    assert pause.longest_gap(act, 12.0) == pytest.approx(outage, abs=3 * pause.INTERVAL)
