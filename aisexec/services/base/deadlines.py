@@ -55,4 +55,7 @@ class Deadlines(Generic[T]):
             if self._current.get(what) == number:
                 del self._current[what]
                 self._due(what)
+        # Otherwise each call that ended before its timeout would wake the daemon later.
+        while self._heap and self._current.get(self._heap[0][2]) != self._heap[0][1]:
+            heapq.heappop(self._heap)
         self._arm()
