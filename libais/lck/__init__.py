@@ -53,7 +53,6 @@ from aisexec_ipc.layouts.lck import (
     LckFreeRequest,
     LckHolding,
     LckListRequest,
-    LckLockRequest,
     LckMode,
     LckNotice,
     LckOpenFlag,
@@ -61,7 +60,6 @@ from aisexec_ipc.layouts.lck import (
     LckRequest,
     LckResourceRequest,
     LckStatus,
-    LckUnlockRequest,
     LckWaitRequest,
 )
 from aisexec_ipc.layouts.sa import name_of
@@ -362,7 +360,8 @@ class Handle(WaitingHandle[Lost]):
         # Another thread may read the notice of the loss before this one has read the grant.
         self._locks[lock.id] = lock
         try:
-            self._unlock_abandoned()
+            if self._abandoned:
+                self._unlock_abandoned()
             outcome, _ = self._resolve(_LOCK, request, LCK_LOCK_RESPONSE, wait_for)
             lock.number, status = outcome.number, outcome.status
         except TimedOutError:
@@ -516,9 +515,11 @@ class Handle(WaitingHandle[Lost]):
             self._waiter.sleep(RETRY_PAUSE_MAX)
 
     def _request_unlock(self, number: int) -> None:
-        request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
-        with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # the lock is already lost
-            self._request("saLckResourceUnlock", LCK_UNLOCK_REQUEST.pack(request))
+        request = LCK_UNLOCK_REQUEST.struct.pack(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
+        try:  # noqa: SIM105 - contextlib.suppress costs three calls in every release
+            self._request("saLckResourceUnlock", request)
+        except (NotExistError, LibraryError, BadHandleError):
+            pass  # the lock is already lost
         self._abandoned.discard(number)
 
     def _unlock_abandoned(self) -> None:
@@ -736,7 +737,7 @@ class Handle(WaitingHandle[Lost]):
 def _lock_request(kind: LckRequest, lock: Lock, owner: int, timeout: float | None) -> bytes:
     flags = LckFlag.NO_QUEUE if timeout is not None and timeout <= 0 else 0
     fields = lock._resource, lock.id, owner, 0, to_time(timeout), lock.mode, flags
-    return LCK_LOCK_REQUEST.pack(LckLockRequest(kind, LCK_LOCK_REQUEST.size, *fields))
+    return LCK_LOCK_REQUEST.struct.pack(kind, LCK_LOCK_REQUEST.size, *fields)
 
 
 def _refusal(name: bytes, status: int | None) -> CsException:

@@ -104,7 +104,8 @@ _HELD: Final = struct.Struct("<H?")
 _MODES: Final = frozenset(map(int, LckMode))
 _CLAIMS: Final = {int(claim): claim for claim in Claim}
 
-# Every lock and unlock passes through here, so the structs are used without building the layouts' tuples.
+# Every lock and unlock passes through here, so the structs are used without building the layouts' tuples,
+# and these two messages are built without their constructors.
 _OP: Final = LCK_OP.struct
 _TIME, _SERIAL, _DETAIL, _NODEID, _NAME_SIZE = range(2, 7)
 
@@ -180,16 +181,15 @@ def decode_close(data: bytes) -> Close:
 
 
 def decode_request(data: bytes) -> LockRequest:
-    op = _OP.unpack_from(data)
-    name = _name(data, op[_NAME_SIZE])
-    opened, client, thread, signal, pid, mode, flags, _ = LCK_DETAILS.unpack(data, _OP.size + len(name))
+    _, _, time, serial, _, _, size = _OP.unpack_from(data)
+    name = _name(data, size)
+    opened, client, thread, signal, pid, mode, flags, _ = LCK_DETAILS.unpack(data, _OP.size + size)
     _check_mode(mode)
-    return LockRequest(op[_TIME], name, op[_SERIAL], opened, client, thread, signal, pid, mode, flags)
+    return tuple.__new__(LockRequest, (time, name, serial, opened, client, thread, signal, pid, mode, flags))
 
 
 def decode_unlock(data: bytes) -> Unlock:
-    op = _OP.unpack_from(data)
-    return Unlock(op[_TIME], op[_SERIAL])
+    return tuple.__new__(Unlock, _OP.unpack_from(data)[_TIME:_DETAIL])
 
 
 def decode_escalate(data: bytes) -> Escalate:

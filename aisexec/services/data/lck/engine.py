@@ -270,17 +270,19 @@ class Lck(Service):
 
     def _notify_clients(self) -> None:
         """Notify local clients of the table's new outcomes, and keep the lease and token reserve current."""
-        here = self.context.nodeid
-        for lock, result in self.table.take_outcomes():
+        here, table = self.context.nodeid, self.table
+        for lock, result in table.take_outcomes() if table.outcomes else ():
             if lock.key.nodeid == here:
                 self._requests.on_outcome(lock, result)
-        blocking, self.table.blocking = self.table.blocking, []
-        for held, by in blocking:
-            if held.key.nodeid == here:
-                self._requests.notify_blocking(held, by)
-        self._resume_lease()
-        if self.table.locks:
-            self._reserve_numbers(self.table.number)
+        if table.blocking:
+            blocking, table.blocking = table.blocking, []
+            for held, by in blocking:
+                if held.key.nodeid == here:
+                    self._requests.notify_blocking(held, by)
+        if self._requests.holders:
+            self._resume_lease()
+        if table.locks:
+            self._reserve_numbers(table.number)
 
     def _resume_lease(self) -> None:
         """Check a lease again that expired while no other node could take the locks over."""

@@ -49,9 +49,10 @@ class LockRequest(NamedTuple):
 
     def to_lock(self, sender: int) -> Lock:
         """Return the table entry for this request from node `sender`."""
-        key, opened = Key(sender, self.serial), Key(sender, self.open_serial)
-        owner = Owner(sender, self.client, self.thread)
-        return Lock(key, opened, owner, self.pid, self.mode, self.flags, self.time, self.signal)
+        time, _, serial, open_serial, client, thread, signal, pid, mode, flags = self
+        make = tuple.__new__  # every node does this for every lock, and the constructors are slow
+        key, opened = make(Key, (sender, serial)), make(Key, (sender, open_serial))
+        return Lock(key, opened, make(Owner, (sender, client, thread)), pid, mode, flags, time, signal)
 
 
 class Unlock(NamedTuple):

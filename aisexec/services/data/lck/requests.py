@@ -48,7 +48,6 @@ from aisexec_ipc.layouts.lck import (
     LckFlag,
     LckGrantedNotice,
     LckLockRequest,
-    LckLockResponse,
     LckLostNotice,
     LckMode,
     LckNotice,
@@ -332,23 +331,26 @@ class Requests:
             return
         if self._is_leaving:
             return  # waiting clients find out when their connections close
-        if result is Result.GRANTED and pending.cancelled:
-            result = Result.NOT_QUEUED
-        if result is Result.GRANTED and not self._policy.can_rely_on_grants():
-            self._retry_later(pending)
-            return
-        if result is Result.GRANTED and self._policy.is_quarantined(lock):
-            result = self._withhold(pending, lock)
         if result is Result.GRANTED:
-            self.add_holder(serial, pending.session, pending.lock, lock.number)
-        elif result not in (Result.WAITS, Result.WAITS_IN_CYCLE):
+            if pending.cancelled:
+                result = Result.NOT_QUEUED
+            elif not self._policy.can_rely_on_grants():
+                self._retry_later(pending)
+                return
+            elif self._policy.is_quarantined(lock):
+                result = self._withhold(pending, lock)
+            else:
+                self.add_holder(serial, pending.session, pending.lock, lock.number)
+                self._reply(serial, pending, CsError.OK, LckStatus.GRANTED, lock.number)
+                return
+        if result not in (Result.WAITS, Result.WAITS_IN_CYCLE):
             self.deadlocks += result is Result.DEADLOCK
             pending.session.locks.pop(pending.lock, None)
         elif not lock.number:
             if result is Result.WAITS_IN_CYCLE:
                 self._deadlock_checks.set(self.limits.deadlock_ms / 1000, serial)
             self._escalations.set(self.limits.fair_ms / 1000, serial)
-        self._report(serial, pending, result, lock.number if result is Result.GRANTED else 0)
+        self._report(serial, pending, result)
 
     def _withhold(self, pending: PendingLock, lock: Lock) -> Result:
         """Delay the grant of a quarantined lock, and return the result to report to the client for now."""
@@ -367,14 +369,13 @@ class Requests:
         if self._retry is None or not self._retry.pending:
             self._retry = self._context.call_later(WITHHELD_RETRY, self._policy.reconcile)
 
-    def _report(self, serial: int, pending: PendingLock, result: Result, number: int = 0) -> None:
-        error, status = ANSWERS[result]
-        self._reply(serial, pending, error, status, number)
+    def _report(self, serial: int, pending: PendingLock, result: Result) -> None:
+        self._reply(serial, pending, *ANSWERS[result])
 
     def _reply(
         self, serial: int, pending: PendingLock, error: CsError, status: LckStatus, number: int = 0
     ) -> None:
-        waits = (error, status) == ANSWERS[Result.WAITS]
+        waits = status is LckStatus.WAITS and error is CsError.OK
         assert self._pending[serial] is pending
         if pending.reply is Reply.RESPONSE:
             pending.reply = Reply.TICKET
@@ -554,5 +555,4 @@ class Requests:
 def _outcome(
     request: LckRequest, error: CsError, status: LckStatus, *, ticket: int = 0, number: int = 0
 ) -> bytes:
-    size = LCK_LOCK_RESPONSE.size
-    return LCK_LOCK_RESPONSE.pack(LckLockResponse(request, size, error, ticket, number, status))
+    return LCK_LOCK_RESPONSE.struct.pack(request, LCK_LOCK_RESPONSE.size, error, ticket, number, status)

@@ -198,7 +198,7 @@ class Table:
             self.outcomes.append(Outcome(lock, Result.CLOSED))
         elif len(self.locks) >= LCK_LOCKS_MAX:
             self.outcomes.append(Outcome(lock, Result.NO_MORE))
-        elif self._is_duplicate(resource, lock):
+        elif resource.held and self._is_duplicate(resource, lock):
             self.outcomes.append(Outcome(lock, Result.DUPLICATE))
         elif self._grants(resource, lock) and self._is_free_for(resource, lock):
             self._grant(resource, lock, lock.since)
