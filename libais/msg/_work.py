@@ -194,7 +194,7 @@ class WorkQueue(Closing):
 
     def _batch(self, items: Iterable[Buffer]) -> list[bytes]:
         jobs = [item if type(item) is bytes else bytes(as_bytes(item, self._what)) for item in items]
-        if (size := max(map(len, jobs), default=0)) > DATA_MAX:
+        if jobs and (size := max(map(len, jobs))) > DATA_MAX:
             raise TooBigError(f"{self._what}: a job has {size} bytes, limit {DATA_MAX}")
         return jobs
 
@@ -208,6 +208,8 @@ class WorkQueue(Closing):
                     first, size = index, 0
                 size += len(job)
             yield jobs[first:]
+            if len(jobs) < PUT_JOBS_MAX:
+                return
 
     def _put(self, jobs: list[bytes], timeout: float | None) -> Steps[None]:
         deadline, pause = self._deadline(timeout), RETRY_PAUSE_MIN
@@ -408,7 +410,7 @@ class WorkQueue(Closing):
             raise self._failure(error) from None
 
     def _check_open(self) -> None:
-        if self.closed:
+        if self._connection.closed:
             raise BadHandleError(f"{self._what} is closed", advice="open it again with work_queue()")
 
     def _failure(self, error: OSError) -> CsException:

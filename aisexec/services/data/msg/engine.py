@@ -171,7 +171,8 @@ class Msg(Service):
         return handlers
 
     def _on_work(self, function: work_messages.Function, nodeid: int, message: bytes) -> None:
-        self._operations.on_work(nodeid, *work_messages.unpack(function, message))
+        ring_seq, decoded = work_messages.unpack(function, message)
+        self._operations.on_work(nodeid, ring_seq, decoded)
         self._work_calls.confirm()
 
     def _on_operation(self, function: Function, nodeid: int, message: bytes) -> None:

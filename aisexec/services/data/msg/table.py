@@ -101,7 +101,8 @@ class Table:
     def record(self, nodeid: int, serial: int) -> None:
         """Record that an operation of `nodeid` has been applied."""
         seen = self.applied.get(nodeid)
-        self.applied[nodeid] = SerialRange(serial if seen is None else seen.first, serial)
+        # This runs for every message on every node, and the constructor would double its time.
+        self.applied[nodeid] = tuple.__new__(SerialRange, (serial if seen is None else seen.first, serial))
 
     @property
     def incarnations(self) -> Incarnations:

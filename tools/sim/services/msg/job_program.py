@@ -29,6 +29,7 @@ VERBS: Final[Mapping[str, str]] = {
     "work": "NODE PID NAME COUNT SECONDS MOST: open a work queue (prefetch, ack timeout, deliveries)",
     "put": "NODE PID COUNT SIZE: put COUNT jobs with one request",
     "take": "NODE PID COUNT DELAY ack|nack|keep: ask for jobs COUNT times, and settle them after DELAY",
+    "loop": "NODE PID COUNT DELAY: like take with ack, but ask again only when the ack is answered",
 }
 
 
@@ -86,6 +87,10 @@ class JobProgram(Caller):
         if is_idle:
             self._when_open(self._ask)
 
+    def want_loop(self, times: str, delay: str) -> None:
+        """Take jobs as an ordinary worker does, whose acks soon carry its next requests."""
+        self.want_take(times, delay, "loop")
+
     def _ask(self) -> None:
         if self._takes:
             self._send("want", WorkRequest.WANT, 0, b"", (), 0)
@@ -120,11 +125,21 @@ class JobProgram(Caller):
         elif kind == WorkNotice.JOBS:
             self._on_jobs(event)
 
+    def _on_loop_acked(self, error: int) -> None:
+        self._takes.popleft()
+        self._ask()
+
     def _on_jobs(self, event: bytes) -> None:
         tags = []
         for tag, serial, nodeid, deliveries, data in work.unpack_jobs(event):
             self.record_event("job", tag, self.recorder.intern(data), (nodeid, serial), deliveries)
             tags.append(tag)
+        if self._takes[0][1] == "loop":
+            call = next(self._job_calls)
+            self._on_result[call] = self._on_loop_acked
+            ack = "ack", WorkRequest.SETTLE, WorkOutcome.DONE, work.pack_tags(tags), tuple(tags), call
+            self.recorder.later(self._takes[0][0], lambda: self._send(*ack))
+            return
         delay, what = self._takes.popleft()
         if what != "keep":
             outcome = WorkOutcome.DONE if what == "ack" else WorkOutcome.REJECTED

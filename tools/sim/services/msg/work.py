@@ -99,4 +99,11 @@ def draw_jobs(draw: random.Random, nodes: Sequence[int], times: Times) -> list[S
             steps.append(worker.step("msg.take", draw.choice((1, 4, 8)), worker.span(0, 0.1, 1, 4), outcome))
         if draw.random() < 0.3:
             steps.append(worker.step("exit"))
+    for pid, node in enumerate(nodes, 7001):  # workers in tight loops, which begin with enough jobs
+        begin = round(draw.uniform(0.02, 0.9) * times.end, 4)
+        worker = Worker(draw, str(node), str(pid), times, begin, True)
+        steps.append(worker.step("use", "msg", at=begin))
+        steps.append(worker.step("msg.work", draw.choice(names), 1, worker.span(5, 50), 0, at=begin))
+        steps.append(worker.step("msg.put", 40, 20, at=begin))
+        steps.append(worker.step("msg.loop", draw.choice((20, 40)), draw.choice((0, 0.03)), at=begin))
     return steps

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 
 from aisexec.services.data.msg.items import content_of, size_of
 from aisexec.services.data.msg.limits import MSG_HELD_MAX, MSG_JOBS_MAX
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import Area, Queue
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, with_failures, work_queue
 from aisexec.services.data.msg.work.messages import Settle, Worker
@@ -69,12 +68,7 @@ class Holds:
 
     def job(self, name: bytes, ident: bytes) -> bytes:
         """Return a held job in its stored form, or b"" if it is no longer in its queue."""
-        queue, hold = work_queue(self._table, name), self.lines[name].held[ident]
-        if queue is None:
-            return b""
-        area = queue.areas[PRIORITY]
-        job = area.messages[hold.position - area.first] if area.first <= hold.position < area.end else b""
-        return job if job[IDENT] == ident else b""
+        return _job_at(work_queue(self._table, name), self.lines[name].held[ident].position, ident)
 
     def install(self, holds: Iterable[tuple[Worker, Sequence[bytes]]]) -> None:
         """Replace the record after a membership change. Holds of jobs that no longer exist are dropped."""
@@ -112,41 +106,29 @@ class Holds:
             return
         if line.queue is not queue:
             line.queue, line.cursor = queue, 0
-        while line.wants:
+        area = queue.areas[PRIORITY]
+        while line.wants and line.cursor < area.first + len(area.messages):
             worker, most = next(iter(line.wants.items()))
-            jobs = list(islice(self._take(line, queue, worker), min(most, MSG_HELD_MAX - len(line.held))))
+            jobs = _take(line, area, worker, min(most, MSG_HELD_MAX - len(line.held)))
             if not jobs:
                 return
             del line.wants[worker]
             yield worker, jobs
 
-    def _take(self, line: Line, queue: Queue, worker: Worker) -> Iterator[bytes]:
-        area, held, size = queue.areas[PRIORITY], line.held, 0
-        for position in range(max(line.cursor, area.first), area.end):
-            job = area.messages[position - area.first]
-            ident = job[IDENT]
-            if ident in held:
-                line.cursor = position + 1
-                continue
-            if not content_of(job) or (size and size + len(job) > BATCH_BYTES_MAX):
-                return
-            size += len(job)
-            held[ident], line.cursor = Hold(worker, position), position + 1
-            yield job
-
     def settle(self, settle: Settle) -> int:
         """End a worker's holds, and return the number of the named jobs that it did not hold."""
-        _, worker, outcome, jobs = settle
+        _, worker, outcome, jobs, _ = settle
         line = self.lines.get(worker.name)
         if line is None:
             return len(jobs)
-        queue, dead = work_queue(self._table, worker.name), work_queue(self._table, worker.dead_letter)
+        queue = work_queue(self._table, worker.name)
+        dead = work_queue(self._table, worker.dead_letter) if worker.dead_letter else None
         ended = buried = 0
         for ident, deliveries in jobs:
             hold = line.held.get(ident)
             if hold is None or hold.worker != worker:
                 continue
-            job = self.job(worker.name, ident)
+            job = _job_at(queue, hold.position, ident)
             del line.held[ident]
             if queue is None or not job:
                 line.cursor = 0
@@ -182,6 +164,34 @@ class Holds:
             if (hold := line.held.get(first[IDENT])) is not None:
                 hold.position = position
         self._table.take_first(queue, PRIORITY)
+
+
+def _job_at(queue: Queue | None, position: int, ident: bytes) -> bytes:
+    if queue is None:
+        return b""
+    area = queue.areas[PRIORITY]
+    index = position - area.first
+    job = area.messages[index] if 0 <= index < len(area.messages) else b""
+    return job if job[IDENT] == ident else b""
+
+
+def _take(line: Line, area: Area, worker: Worker, most: int) -> list[bytes]:
+    """Let a worker hold up to `most` of the first free jobs, and return them."""
+    held, size = line.held, 0
+    jobs: list[bytes] = []
+    for position in range(max(line.cursor, area.first), area.end):
+        if len(jobs) >= most:
+            break
+        job = area.messages[position - area.first]
+        ident = job[IDENT]
+        if ident not in held:
+            if not content_of(job) or (size and size + len(job) > BATCH_BYTES_MAX):
+                break
+            size += len(job)
+            held[ident] = Hold(worker, position)
+            jobs.append(job)
+        line.cursor = position + 1
+    return jobs
 
 
 def _may_move(job: bytes, queue: Queue, dead: Queue) -> bool:

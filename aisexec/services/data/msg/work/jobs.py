@@ -8,7 +8,7 @@ from typing import Final
 
 from aisexec.services.base.serials import Key
 from aisexec.services.data.msg.items import IDENT_SIZE, MSG_STORED, STORED_IDENT_AT, data_size
-from aisexec.services.data.msg.queue import Queue
+from aisexec.services.data.msg.queue import WORK_QUEUE, Queue
 from aisexec.services.data.msg.table import Table
 
 PRIORITY: Final = 2
@@ -30,7 +30,7 @@ def work_queue(table: Table, name: bytes) -> Queue | None:
     A merge with an ordinary queue can leave it with a reader. The reader then has it until it closes it.
     """
     queue = table.names.get(name)
-    return queue if queue is not None and queue.is_work_queue and queue.opener is None else None
+    return queue if queue is not None and queue.flags & WORK_QUEUE and queue.opener is None else None
 
 
 def stored_jobs(first: Key, time: int, sizes: Sequence[int], batch: bytes) -> Iterator[bytes]:

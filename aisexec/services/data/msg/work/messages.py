@@ -8,14 +8,15 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from itertools import starmap
+from typing import Annotated, Any, Final, NamedTuple
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.base.serials import SERIAL_MAX, Key
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec_ipc.layout import I64, U16, U32, U64, Layout, Nested
-from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.msg_work import PREFETCH_MAX, WorkOutcome, batch_sizes
 from aisexec_ipc.layouts.sa import NAME_MAX
 
@@ -90,7 +91,12 @@ class Settle(NamedTuple):
     worker: Worker
     outcome: WorkOutcome
     jobs: Sequence[tuple[bytes, int]]
+    most: int = 0
+    """Unless it is 0, the message is also a Want. Release 1.4.0 would ignore that."""
 
+
+OUTCOMES: Final = tuple(WorkOutcome)
+"""The outcomes by number."""
 
 WorkMessage = Hello | Declare | Put | Want | Settle
 
@@ -113,6 +119,12 @@ class WorkHead(NamedTuple):
 WORK_HEAD = Layout(WorkHead, align=0)
 _IDENT: Final = struct.Struct("12s")
 _SETTLED: Final = struct.Struct("<12sI")
+_HEAD: Final = WORK_HEAD.struct
+_IDS: Final = {
+    kind: exec_id(SERVICE, Function[kind.__name__.upper()]) for kind in (Hello, Declare, Put, Want, Settle)
+}
+_make: Any = tuple.__new__
+"""Builds a named tuple in a third of its constructor's time. Every node decodes every message."""
 
 
 def pack(ring_seq: int, message: WorkMessage) -> bytes:
@@ -120,22 +132,24 @@ def pack(ring_seq: int, message: WorkMessage) -> bytes:
     name = other = body = b""
     serial = time = number = detail = nodeid = most = 0
     worker: Worker | None = None
-    match message:
-        case Put(serial, time, name, sizes, body):
-            function, number = Function.PUT, len(sizes)
-        case Want(worker, number):
-            function = Function.WANT
-        case Settle(number, worker, detail, jobs):
-            function, body = Function.SETTLE, b"".join([_SETTLED.pack(*job) for job in jobs])
-        case Declare(serial, time, name, other, number, detail):
-            function = Function.DECLARE
-        case Hello(version, worker, idents):
-            function, (number, detail), body = Function.HELLO, version, b"".join(idents)
+    if isinstance(message, Put):
+        serial, time, name, sizes, body = message
+        number = len(sizes)
+    elif isinstance(message, Settle):
+        number, worker, detail, jobs, time = message
+        body = b"".join(starmap(_SETTLED.pack, jobs))
+    elif isinstance(message, Want):
+        worker, number = message
+    elif isinstance(message, Declare):
+        serial, time, name, other, number, detail = message
+    else:
+        (number, detail), worker, idents = message
+        body = b"".join(idents)
     if worker is not None:
         (nodeid, serial), name, most, other = worker
-    ident, size = exec_id(SERVICE, function), WORK_HEAD.size + len(name) + len(other) + len(body)
+    ident, size = _IDS[type(message)], _HEAD.size + len(name) + len(other) + len(body)
     fields = ring_seq, serial, time, number, detail, nodeid, most, len(name), len(other)
-    return b"".join((WORK_HEAD.struct.pack(ident, size, *fields), name, other, body))
+    return b"".join((_HEAD.pack(ident, size, *fields), name, other, body))
 
 
 def unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
@@ -147,23 +161,26 @@ def unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
 
 
 def _unpack(function: Function, packed: bytes) -> tuple[int, WorkMessage]:
-    _, _, ring_seq, serial, time, number, detail, nodeid, most, name_size, other_size = (
-        WORK_HEAD.struct.unpack_from(packed)
+    _, _, ring_seq, serial, time, number, detail, nodeid, most, name_size, other_size = _HEAD.unpack_from(
+        packed
     )
-    if max(name_size, other_size) > NAME_MAX or serial > SERIAL_MAX:
-        raise BadMessageError("a name is too long, or the serial number is too large")
-    at = WORK_HEAD.size + name_size
-    name, other = payload(packed, WORK_HEAD.size, name_size), payload(packed, at, other_size)
-    body = packed[at + other_size :]
+    at = _HEAD.size + name_size
+    end = at + other_size
+    if name_size > NAME_MAX or other_size > NAME_MAX or end > len(packed) or serial > SERIAL_MAX:
+        raise BadMessageError("a name is too long or truncated, or the serial number is too large")
+    name, other, body = packed[_HEAD.size : at], packed[at:end], packed[end:]
     if function is Function.PUT:
-        return ring_seq, Put(serial, time, name, batch_sizes(body, number), body)
-    if function is Function.DECLARE:
-        return ring_seq, Declare(serial, time, name, other, number, bool(detail))
-    worker = Worker(Key(nodeid, serial), name, most, other)
+        return ring_seq, _make(Put, (serial, time, name, batch_sizes(body, number), body))
+    worker = _make(Worker, (_make(Key, (nodeid, serial)), name, most, other))
+    if function is Function.SETTLE:
+        if detail >= len(OUTCOMES) or not 0 <= time <= PREFETCH_MAX:
+            raise BadMessageError(f"unknown outcome {detail}, or a request for {time} jobs")
+        jobs = list(_SETTLED.iter_unpack(body))
+        return ring_seq, _make(Settle, (number, worker, OUTCOMES[detail], jobs, time))
     if function is Function.WANT:
         return ring_seq, Want(worker, min(number, PREFETCH_MAX))
-    if function is Function.SETTLE:
-        return ring_seq, Settle(number, worker, WorkOutcome(detail), list(_SETTLED.iter_unpack(body)))
+    if function is Function.DECLARE:
+        return ring_seq, Declare(serial, time, name, other, number, bool(detail))
     return ring_seq, Hello(Version(number, detail), worker if nodeid else None, list(_idents(body)))
 
 

@@ -23,7 +23,7 @@ from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.transfer import Transfer
 from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.holds import Holds, has_room
-from aisexec.services.data.msg.work.jobs import PRIORITY, stored_jobs, work_queue
+from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs, work_queue
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgCreationFlag
 from aisexec_ipc.layouts.msg_work import PREFETCH_MAX
@@ -71,7 +71,8 @@ class Replica:
         """The ring whose messages are applied; 0 from a regular configuration until it is synchronised."""
         self.is_agreed = False
         """True from the last member's hello until the next transitional configuration."""
-        self._version = m.Version(0, 0)
+        self._agreed_in = self._changes = 0
+        """The version of this node's record of holds."""
         self._is_needed = self._has_said_hello = False
         self._hellos: dict[int, list[m.Hello]] = {}
 
@@ -87,6 +88,12 @@ class Replica:
     def is_blocked(self, name: bytes) -> bool:
         """Return whether the queue of this name is durable and may not change now."""
         return self._persistence is not None and self._persistence.blocks(self._table.names.get(name))
+
+    def offers(self, name: bytes, jobs: Sequence[bytes]) -> bool:
+        """Return whether a worker may still be given jobs that it holds. A purge may have removed them."""
+        if not self.is_available or self.is_blocked(name):
+            return False
+        return all(self.holds.job(name, job[IDENT]) for job in jobs)
 
     def submit(self, message: m.WorkMessage, *, safe: bool = False) -> None:
         self._outbox.submit([m.pack(self.ring_seq, message)], safe=safe)
@@ -108,11 +115,11 @@ class Replica:
         self._is_needed |= is_needed
         is_ready = self._table.synchronised and self.has_quorum and not self._transfer.lacking
         if self._is_needed and is_ready and not self._has_said_hello:
-            self._has_said_hello = True
+            self._has_said_hello, version = True, m.Version(self._agreed_in, self._changes)
             for worker, idents in self.holds.by_worker().items():
                 for at in range(0, len(idents), PREFETCH_MAX):
-                    self.submit(m.Hello(self._version, worker, idents[at : at + PREFETCH_MAX]))
-            self.submit(m.Hello(self._version, None, ()))
+                    self.submit(m.Hello(version, worker, idents[at : at + PREFETCH_MAX]))
+            self.submit(m.Hello(version, None, ()))
 
     def _on_hello(self, nodeid: int, hello: m.Hello) -> None:
         self._hellos.setdefault(nodeid, []).append(hello)
@@ -121,7 +128,7 @@ class Replica:
         if self._context.members_with(SERVICE) <= complete.keys():
             newest = max(complete, key=lambda node: (complete[node][-1].version, node))
             self.holds.install((part.worker, part.idents) for part in complete[newest] if part.worker)
-            self.is_agreed, self._version, self._hellos = True, m.Version(self.ring_seq, 0), {}
+            self.is_agreed, self._agreed_in, self._changes, self._hellos = True, self.ring_seq, 0, {}
             self.workers.on_agreed()
 
     # Delivered messages.
@@ -129,7 +136,7 @@ class Replica:
     def apply(self, nodeid: int, ring_seq: int, message: m.WorkMessage) -> None:
         """Apply a message from `nodeid` that was made for the ring `ring_seq`."""
         is_current = ring_seq == self.ring_seq != 0
-        if isinstance(message, m.Put | m.Declare):
+        if isinstance(message, (m.Put, m.Declare)):
             # These also count in the transitional configuration, because another node may have applied them
             # in the regular one, and a merge would take a job that is missing here for acknowledged.
             self._add(nodeid, message, is_current=is_current)
@@ -152,27 +159,27 @@ class Replica:
         worker, missed = settle.worker, None
         if not self.is_blocked(worker.name):
             missed = self.holds.settle(settle)
-            self._count_change()
+            self._changes += 1
+        if settle.most:
+            self.holds.want(worker, settle.most)
         if nodeid == self._context.nodeid:
             self.workers.on_settled(settle.number, missed)
         self.dispatch(worker.name)
-        self.dispatch(worker.dead_letter)
+        if worker.dead_letter:
+            self.dispatch(worker.dead_letter)
 
     def dispatch(self, name: bytes) -> None:
         """Grant the free jobs of a queue to its waiting workers."""
-        queue = work_queue(self._table, name)
+        queue = work_queue(self._table, name) if name in self.holds.lines else None
         if queue is not None and self.is_agreed and not self.is_blocked(name):
             for worker, jobs in self.holds.grant(queue):
-                self._count_change()
+                self._changes += 1
                 if worker.key.nodeid == self._context.nodeid:
                     self.workers.on_granted(worker, jobs)
 
     def dispatch_all(self) -> None:
         for name in list(self.holds.lines):
             self.dispatch(name)
-
-    def _count_change(self) -> None:
-        self._version = m.Version(self._version.ring_seq, self._version.changes + 1)
 
     def _add(self, nodeid: int, message: m.Put | m.Declare, *, is_current: bool) -> None:
         key = Key(nodeid, message.serial)
@@ -193,9 +200,11 @@ class Replica:
 
     def _put(self, first: Key, put: m.Put) -> CsError:
         table, sizes = self._table, put.sizes
-        last = Key(first.nodeid, first.serial + len(sizes) - 1)
+        last = first
         table.record(*first)
-        table.record(*last)
+        if len(sizes) > 1:
+            last = Key(first.nodeid, first.serial + len(sizes) - 1)
+            table.record(*last)
         queue = work_queue(table, put.name)
         if queue is None:
             error = CsError.NOT_EXIST

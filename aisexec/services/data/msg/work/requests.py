@@ -14,7 +14,7 @@ from aisexec.services.data.msg.requests import Requests
 from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work.holds import has_room
 from aisexec.services.data.msg.work.jobs import PRIORITY, work_queue
-from aisexec.services.data.msg.work.messages import Declare, Put, Worker
+from aisexec.services.data.msg.work.messages import OUTCOMES, Declare, Put, Worker
 from aisexec.services.data.msg.work.replica import Replica
 from aisexec.services.data.msg.work.workers import Session, Workers, notify
 from aisexec_ipc.errors import CsError
@@ -26,7 +26,6 @@ from aisexec_ipc.layouts.msg_work import (
     WORK_OPEN_REQUEST,
     WorkNotice,
     WorkOpenRequest,
-    WorkOutcome,
     WorkRequest,
     batch_sizes,
     unpack_tags,
@@ -104,7 +103,8 @@ class WorkRequests:
     def _begin(self, client: int, call: int, *, serials: int) -> int:
         """Reserve consecutive serial numbers for a call's operation, and return the first."""
         serial = self._outbox.next_serial()
-        self._outbox.skip_serials(serial + serials - 1)
+        if serials > 1:
+            self._outbox.skip_serials(serial + serials - 1)
         self._pending[serial] = client, call
         return serial
 
@@ -119,9 +119,9 @@ class WorkRequests:
         elif request is WorkRequest.WANT:
             self.workers.want(session)
         elif request is WorkRequest.SETTLE:
-            if number > max(WorkOutcome):
+            if number >= len(OUTCOMES):
                 raise BadMessageError(f"unknown outcome {number} of a job")
-            self.workers.settle(session, call, WorkOutcome(number), unpack_tags(body))
+            self.workers.settle(session, call, OUTCOMES[number], unpack_tags(body))
         elif len(session.cancels) >= MSG_CALLS_MAX:
             error = CsError.NO_RESOURCES
         else:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count, takewhile
+from math import inf
 from typing import Final, NamedTuple
 
 from aisexec.services.base.deadlines import Deadlines
 from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
 from aisexec.services.data.msg.messages import SERVICE
 from aisexec.services.data.msg.work.jobs import IDENT, data_of, failures_of
 from aisexec.services.data.msg.work.messages import Settle, Want, Worker
@@ -18,6 +20,12 @@ from aisexec_ipc.layouts.msg_work import JOB, WORK_NOTICE, WorkNotice, WorkOutco
 
 LONGEST_WAIT: Final = 3600.0
 """The longest timer interval in seconds. A longer timeout uses several timers in a row."""
+
+EARLY_TIME: Final = 0.05
+"""Seconds after its ack within which a worker in a loop asks again. Early requests last no longer."""
+
+LOOP_MIN: Final = 16
+"""After this many such turns in a row, a worker's ack carries its next request."""
 
 
 class Delivery(NamedTuple):
@@ -45,6 +53,14 @@ class Session:
     cancels: list[int] = field(default_factory=list)
     """The CANCEL calls that wait for a withdrawal. No Want is sent meanwhile."""
     has_timer: bool = False
+    expected_until: float = -inf
+    """The time until which a request of the client counts as the next turn of a loop."""
+    turns: int = 0
+    """The number of such requests in a row."""
+    is_early: bool = False
+    """True from asking for jobs on the client's behalf until the client asks."""
+    reserved: Sequence[bytes] = ()
+    """The jobs granted for an early request. The client knows nothing of them, so they can be given back."""
 
 
 @dataclass(slots=True)
@@ -87,6 +103,9 @@ class Workers:
         self._numbers = count(1)
         """Generates tags and the numbers of Settle messages."""
         self._timeouts = Deadlines[int](context, self._on_timer)
+        self._early: dict[int, Session] = {}
+        """The sessions whose early request has not expired, by client id, oldest first."""
+        self._early_alarm: Alarm | None = None
         self.delivered = 0
         """Counts the jobs that local workers have been given."""
 
@@ -102,23 +121,38 @@ class Workers:
             return
         del self._by_worker[session.worker]
         self._timeouts.cancel(client)
+        self._early.pop(client, None)
         if session.has_asked and not session.cancels:
             self._replica.submit(Want(session.worker, 0))
+        self._give_back(session)
         self._settle(session.worker, WorkOutcome.ABANDONED, [job[:2] for job in session.jobs.values()])
 
     def want(self, session: Session) -> None:
-        session.wants = True
-        self._ask(session)
+        session.turns = session.turns + 1 if self._context.now < session.expected_until else 0
+        session.wants, session.is_early, session.expected_until = True, False, -inf
+        self._early.pop(session.client, None)
+        if session.reserved and session.turns and self._replica.offers(session.worker.name, session.reserved):
+            jobs, session.reserved = session.reserved, ()
+            self._hand_over(session, jobs)
+        elif session.reserved or not session.has_asked:
+            self._give_back(session)
+            self._ask(session)
 
     def _ask(self, session: Session) -> None:
+        if session.wants and (most := self._begin_asking(session)):
+            self._replica.submit(Want(session.worker, most))
+
+    def _begin_asking(self, session: Session) -> int:
+        """Return the number of jobs that the caller must ask for, or 0 if it may not ask now."""
+        if session.has_asked or not self._replica.is_available:
+            return 0
         room = session.prefetch - len(session.jobs)
-        if session.wants and room > 0 and not session.has_asked and self._replica.is_available:
-            session.has_asked = True
-            self._replica.submit(Want(session.worker, room))
+        session.has_asked = room > 0
+        return room
 
     def cancel(self, session: Session, call: int) -> None:
         """End a client's wait. The call is answered after any jobs that were granted meanwhile."""
-        session.wants = False
+        session.wants, session.turns = False, 0
         if not session.has_asked:
             self._answer_cancel(session, call)
             return
@@ -133,11 +167,15 @@ class Workers:
     def settle(self, session: Session, call: int, outcome: WorkOutcome, tags: Sequence[int]) -> None:
         """End the deliveries with these tags, and answer the call when that has been applied."""
         jobs = [job[:2] for tag in tags if (job := session.jobs.pop(tag, None)) is not None]
-        if jobs:
-            self._settle(session.worker, outcome, jobs, session.client, call, len(tags) - len(jobs))
-            self._ask(session)
-        else:
+        if not jobs:
             notify(self._context, session.client, WorkNotice.RESULT, call=call, number=len(tags))
+            return
+        most = 0
+        if session.wants:
+            most = self._begin_asking(session)
+        elif outcome is WorkOutcome.DONE and not session.jobs:
+            most = self._expect(session)
+        self._settle(session.worker, outcome, jobs, session.client, call, len(tags) - len(jobs), most)
 
     def _settle(
         self,
@@ -147,17 +185,23 @@ class Workers:
         client: int = 0,
         call: int = 0,
         missed: int = 0,
+        most: int = 0,
     ) -> None:
         if jobs:
             settle = Settle(next(self._numbers), worker, outcome, jobs)
             unsettled = self._unsettled[settle.number] = Unsettled(settle, client, call, missed)
-            self._send(unsettled)
+            self._send(unsettled, most)
 
-    def _send(self, unsettled: Unsettled) -> None:
+    def _send(self, unsettled: Unsettled, most: int = 0) -> None:
+        """Send a Settle if that is possible now, and ask for `most` jobs for its worker."""
         replica, settle = self._replica, unsettled.settle
         if not unsettled.in_flight and replica.is_available and not replica.is_blocked(settle.worker.name):
             unsettled.in_flight = True
+            if most and not self._context.previous_release:
+                settle, most = Settle(*settle[:-1], most), 0
             replica.submit(settle)
+        if most:
+            replica.submit(Want(settle.worker, most))
 
     def resume(self) -> None:
         """Send what had to wait for agreement, quorum or durable state."""
@@ -165,6 +209,35 @@ class Workers:
             self._send(unsettled)
         for session in self.sessions.values():
             self._ask(session)
+
+    # Early requests, which save a worker in a loop one of its two waits for the ring.
+
+    def _expect(self, session: Session) -> int:
+        """Note that a worker has done all its jobs. Return the number of jobs to ask for on its behalf."""
+        session.expected_until = self._context.now + EARLY_TIME
+        most = self._begin_asking(session) if session.turns >= LOOP_MIN else 0
+        if most:
+            session.is_early, self._early[session.client] = True, session
+            if self._early_alarm is None:
+                self._early_alarm = self._context.call_later(EARLY_TIME, self._on_early_timer)
+        return most
+
+    def _on_early_timer(self) -> None:
+        """Undo the early requests of the workers that have left their loops."""
+        now, self._early_alarm = self._context.now, None
+        for session in list(self._early.values()):
+            left = session.expected_until - now
+            if left > 1e-6:  # see `_on_timer`
+                self._early_alarm = self._context.call_later(left, self._on_early_timer)
+                return
+            del self._early[session.client]
+            self._give_back(session)
+            if session.has_asked and not session.cancels:
+                self.cancel(session, 0)
+
+    def _give_back(self, session: Session) -> None:
+        jobs, session.reserved = session.reserved, ()
+        self._settle(session.worker, WorkOutcome.UNSEEN, [(job[IDENT], 0) for job in jobs])
 
     # Timeouts.
 
@@ -197,9 +270,19 @@ class Workers:
         if session is None:
             self._settle(worker, WorkOutcome.UNSEEN, [(job[IDENT], 0) for job in jobs])
             return
-        session.wants, session.has_asked = False, bool(session.cancels)
+        session.has_asked = bool(session.cancels)
+        if not session.is_early:
+            self._hand_over(session, jobs)
+            return
+        session.reserved = jobs
+        if session.client not in self._early:
+            self._give_back(session)
+
+    def _hand_over(self, session: Session, jobs: Sequence[bytes]) -> None:
+        session.wants = False
         self.delivered += len(jobs)
-        deadline, parts = self._context.now + session.ack_timeout, list[bytes]()
+        deadline = self._context.now + session.ack_timeout
+        parts: list[bytes] = []
         for job in jobs:
             tag, ident, deliveries, data = next(self._numbers), job[IDENT], failures_of(job) + 1, data_of(job)
             session.jobs[tag] = Delivery(ident, deliveries, deadline)
@@ -232,6 +315,7 @@ class Workers:
         """Forget the messages in flight, which have no effect in the next ring."""
         for session in self.sessions.values():
             self._end_want(session)
+            self._give_back(session)
         here = self._context.nodeid  # the node of another worker may come back, and still hold its jobs
         self._unsettled = {
             number: one for number, one in self._unsettled.items() if one.settle.worker.key.nodeid == here

@@ -15,6 +15,7 @@ from aisexec.services.data.msg.table import Table
 from aisexec.services.data.msg.work import messages as m
 from aisexec.services.data.msg.work.holds import Holds
 from aisexec.services.data.msg.work.jobs import IDENT, PRIORITY, stored_jobs
+from aisexec.services.data.msg.work.workers import EARLY_TIME, LOOP_MIN
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg_work as work
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgRequest
@@ -103,6 +104,64 @@ def test_prefetch_limits_a_worker_until_its_jobs_time_out():
     assert node.msg.counters()["read"] == 4
 
 
+def looping(node):
+    """Return a worker whose last ack has carried a request for the next job."""
+    worker = Worker(node)
+    for _ in range(LOOP_MIN + 1):
+        worker.push(b"warm up")
+        assert worker.settle(worker.take()) == 0
+    return worker
+
+
+@pytest.mark.parametrize("previous", [(), (2,)])
+def test_ack_of_a_worker_in_a_loop_carries_its_next_request(previous):
+    nodes, _ = cluster(2)
+    nodes[0].context.previous_release = frozenset(previous)
+    worker, sent, multicast = looping(nodes[0]), [], nodes[0].context.multicast
+    worker.push(b"a", b"b", b"c")
+
+    def record(parts, **options):
+        sent.append(m.unpack(m.Function(EXEC_HEADER.unpack(parts[0]).id & 0xFFFF), parts[0])[1])
+        return multicast(parts, **options)
+
+    nodes[0].context.multicast = record
+    for data in (b"a", b"b", b"c"):
+        jobs = worker.take()
+        assert [job[1:] for job in jobs] == [(data, 1)]
+        assert (worker.settle(jobs), worker.jobs()) == (0, [])
+    each = [(m.Settle, 0), (m.Want, 1)] if previous else [(m.Settle, 1)]
+    assert [(type(one), one.most) for one in sent] == 3 * each
+
+
+@pytest.mark.parametrize("is_granted", [False, True])
+@pytest.mark.parametrize("end", ["time", "exit", "ring"])
+def test_job_that_a_worker_has_not_asked_for_goes_back_uncounted(end, is_granted):
+    nodes, ring = cluster(2)
+    other, worker = Worker(nodes[1]), looping(nodes[0])
+    if is_granted:
+        other.push(b"a")
+        assert other.take() == []
+    if end == "time":
+        ring.pass_time(2 * EARLY_TIME)
+    elif end == "exit":
+        worker.exit()
+    else:
+        Ring(*nodes).run()
+    if not is_granted:
+        other.push(b"a")
+    assert [job[1:] for job in other.jobs() or other.take()] == [(b"a", 1)]
+    assert worker.jobs() == []
+
+
+def test_reserved_job_is_not_delivered_after_a_purge():
+    (node,), _ = cluster(1)
+    worker = looping(node)
+    worker.push(b"old")
+    worker.about(MsgRequest.PURGE)
+    worker.push(b"new")
+    assert [job[1:] for job in worker.take()] == [(b"new", 1)]
+
+
 def test_job_stays_in_its_queue_while_the_dead_letter_queue_is_full():
     (node,), _ = cluster(1)
     worker = Worker(node, most=1, size=4)
@@ -154,6 +213,7 @@ WORKER = m.Worker(Key(2, 9), b"q", 3, b"dead")
         m.Put(9, 5, b"q", (2, 0), work.pack_batch([b"hi", b""])),
         m.Want(WORKER, 5),
         m.Settle(6, WORKER, WorkOutcome.REJECTED, [(b"i" * 12, 2)]),
+        m.Settle(6, WORKER, WorkOutcome.DONE, [(b"i" * 12, 2)], 5),
     ],
 )
 def test_messages_decode_whole_and_not_truncated(message):
