@@ -18,6 +18,7 @@ structure says otherwise.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
@@ -347,7 +348,9 @@ class MsgGetRequest(NamedTuple):
 class MsgGetManyRequest(NamedTuple):
     """The GET_MANY request for up to `most` messages that are available at once, possibly none.
 
-    The response is a header, followed by one GET response per message.
+    The response is a header, followed by one GET response per message.  A MSG_TIMEOUT may follow the request.
+    If no message is available, the daemon may then respond with one GET response that has a ticket, and so
+    save the client a GET.  Release 1.4.0 ignores the timeout.
     """
 
     id: WideI32
@@ -566,6 +569,9 @@ MSG_OPENED_NOTICE = Layout(MsgOpenedNotice, align=0)
 MSG_GROUP_CHANGED_NOTICE = Layout(MsgGroupChangedNotice, align=0)
 MSG_DELIVERED_NOTICE = Layout(MsgDeliveredNotice, align=0)
 MSG_RECEIVED_NOTICE = Layout(MsgReceivedNotice, align=0)
+
+MSG_TIMEOUT: Final = struct.Struct("<q")
+"""The nanoseconds for which a GET_MANY may wait."""
 
 CALLS = MappingProxyType(
     {

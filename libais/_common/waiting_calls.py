@@ -155,8 +155,19 @@ class WaitingHandle(ServiceHandle[E]):
         outcome = self._unpack(what, layout, answer)
         if not outcome.ticket:
             return outcome, answer
+        answer = self._redeem(what, outcome.ticket, wait, late, cancel)
+        return self._unpack(what, layout, answer), answer
+
+    def _redeem(
+        self,
+        what: str,
+        ticket: int,
+        wait: Callable[[int], bytes],
+        late: Callable[[bytes], object] | None,
+        cancel: Callable[[int], object] | None,
+    ) -> bytes:
+        """Wait for the result of a ticket on a separate connection.  See `_resolve`."""
         try:
-            ticket = outcome.ticket
             answer = self._waiting.call(wait(ticket), late, cancel and (lambda: cancel(ticket)))
         except OSError as error:
             if self.closed:
@@ -165,4 +176,4 @@ class WaitingHandle(ServiceHandle[E]):
         code = self._unpack(what, RESPONSE_HEADER, answer).error
         if code != CsError.OK:
             raise from_code(code, what)
-        return self._unpack(what, layout, answer), answer
+        return answer

@@ -70,7 +70,6 @@ from aisexec_ipc.layouts.msg import (
     MsgQueueRequest,
     MsgReplyRequest,
     MsgRequest,
-    MsgSendRequest,
     MsgTrackRequest,
     unpack_browsed,
 )
@@ -589,7 +588,7 @@ def _send_request(
 ) -> bytes:
     size = MSG_SEND_REQUEST.size + message.sender_size + message.data_size
     place = packed_name(what, destination)
-    return MSG_SEND_REQUEST.pack(MsgSendRequest(request, size, 0, timeout, ANY_SIZE, 0, message, place))
+    return MSG_SEND_REQUEST.struct.pack(request, size, 0, timeout, ANY_SIZE, 0, *message, *place)
 
 
 def _no_reply(data: Buffer, type: int, version: int, sender: Name) -> bool:

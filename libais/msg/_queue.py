@@ -11,6 +11,7 @@ from typing import Any
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import (
     ANY_NUMBER,
     ANY_SIZE,
@@ -21,9 +22,8 @@ from aisexec_ipc.layouts.msg import (
     MSG_RETENTION_REQUEST,
     MSG_THRESHOLDS_REQUEST,
     MSG_THRESHOLDS_RESPONSE,
+    MSG_TIMEOUT,
     MSG_WAIT_REQUEST,
-    MsgGetManyRequest,
-    MsgGetRequest,
     MsgQueueRequest,
     MsgRequest,
     MsgRetentionRequest,
@@ -55,7 +55,7 @@ Reply = Callable[[int, Buffer, int, int, Name], bool]
 
 def wait_for(ticket: int) -> bytes:
     """Build the request that blocks until the message for `ticket` arrives."""
-    return MSG_WAIT_REQUEST.pack(MsgWaitRequest(MsgRequest.WAIT, MSG_WAIT_REQUEST.size, ticket))
+    return MSG_WAIT_REQUEST.struct.pack(MsgRequest.WAIT, MSG_WAIT_REQUEST.size, ticket)
 
 
 def received(what: str, answer: bytes, reply: Reply) -> Message:
@@ -69,8 +69,8 @@ def received(what: str, answer: bytes, reply: Reply) -> Message:
 
 
 def _has_message(answer: bytes) -> bool:
-    head = MSG_RECEIVED_RESPONSE.unpack(answer)
-    return head.error == CsError.OK and not head.ticket
+    error, ticket = MSG_RECEIVED_RESPONSE.struct.unpack_from(answer)[2:4]
+    return error == CsError.OK and not ticket
 
 
 class Queue(Closing):
@@ -114,11 +114,13 @@ class Queue(Closing):
         self._check_open(what)
         self._handle._settle(what)  # the response to an interrupted `get` may have the message
         answer = self._take_buffered()
-        if answer is None:
-            answer = self._next(what, timeout)
-            if self._late:
-                self._late.append(answer)  # store it first: the next step can be interrupted too
-                answer = self._take_buffered() or self._next(what, timeout)
+        return self._next_in_order(what, timeout) if answer is None else answer
+
+    def _next_in_order(self, what: str, timeout: float | None, ticket: int = 0) -> bytes:
+        answer = self._next(what, timeout, ticket)
+        if self._late:
+            self._late.append(answer)  # store it first: the next step can be interrupted too
+            answer = self._take_buffered() or self._next(what, timeout)
         return answer
 
     def get_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
@@ -142,33 +144,39 @@ class Queue(Closing):
         self._check_open(what)
         if most < 1:
             raise InvalidParamError(f"{what}: most is {most}; it must be at least 1")
-        if not self._late:
-            self._fetch(what, most)
-        answers = list(takewhile(_has_message, islice(self._late, most)))
+        ticket = 0 if self._late else self._fetch(what, most, timeout)
+        answers = [] if ticket else list(takewhile(_has_message, islice(self._late, most)))
         if not answers:
-            answer = self._get(timeout)
+            answer = self._next_in_order(what, timeout, ticket) if ticket else self._get(timeout)
             return [received(what, answer, self._reply)], [answer]
         messages = [received(what, answer, self._reply) for answer in answers]
         for _ in answers:
             self._late.popleft()
         return messages, answers
 
-    def _fetch(self, what: str, most: int) -> None:
-        """Append the available messages to `_late`, where an interruption cannot lose them."""
+    def _fetch(self, what: str, most: int, timeout: float | None) -> int:
+        """Append the available messages to `_late`, where an interruption cannot lose them.
+
+        Return the ticket that the daemon may give if there are none, or 0.
+        """
 
         def keep(answer: bytes) -> None:
             self._late.extend(split_responses(answer))
 
-        size = MSG_GET_MANY_REQUEST.size
-        request = MsgGetManyRequest(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
-        with contextlib.suppress(InvalidParamError):  # daemons before 1.3 lack GET_MANY
-            keep(self._handle._request(what, MSG_GET_MANY_REQUEST.pack(request), late=keep))
+        size = MSG_GET_MANY_REQUEST.size + MSG_TIMEOUT.size
+        head = MSG_GET_MANY_REQUEST.struct.pack(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
+        try:
+            answer = self._handle._request(what, head + MSG_TIMEOUT.pack(to_time(timeout)), late=keep)
+        except InvalidParamError:  # daemons before 1.3 lack GET_MANY
+            return 0
+        if len(answer) == RESPONSE_HEADER.size + MSG_RECEIVED_RESPONSE.size and not self._late:
+            ticket = MSG_RECEIVED_RESPONSE.unpack(answer, RESPONSE_HEADER.size).ticket
+            if ticket:
+                return ticket
+        keep(answer)
+        return 0
 
-    def _next(self, what: str, timeout: float | None) -> bytes:
-        size = MSG_GET_REQUEST.size
-        request = MSG_GET_REQUEST.pack(
-            MsgGetRequest(MsgRequest.GET, size, self.number, to_time(timeout), ANY_SIZE)
-        )
+    def _next(self, what: str, timeout: float | None, ticket: int = 0) -> bytes:
         layout, has_waited = MSG_RECEIVED_RESPONSE, False
 
         def wait(ticket: int) -> bytes:
@@ -177,6 +185,10 @@ class Queue(Closing):
             return wait_for(ticket)
 
         try:
+            if ticket:
+                return self._handle._redeem(what, ticket, wait, self._late.append, self._cancel)
+            fields = MsgRequest.GET, MSG_GET_REQUEST.size, self.number, to_time(timeout), ANY_SIZE
+            request = MSG_GET_REQUEST.struct.pack(*fields)
             return self._handle._resolve(what, request, layout, wait, self._late.append, self._cancel)[1]
         except TimedOutError:
             raise EmptyError(f"{what}: no message in {self.name!r} within {timeout} s") from None

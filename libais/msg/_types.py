@@ -159,14 +159,14 @@ def message_head(
     what: str, data: Buffer, priority: int, type: int, version: int, sender: bytes
 ) -> MsgMessage:
     """Validate a message and build its header.  Raises TooBigError or InvalidParamError."""
-    size = as_bytes(data, what).nbytes
+    size = len(data) if isinstance(data, bytes) else as_bytes(data, what).nbytes
     if size > DATA_MAX:
         raise TooBigError(f"{what}: {size} bytes, limit {DATA_MAX}")
     if len(sender) > NAME_MAX:
         raise InvalidParamError(f"{what}: the sender name has {len(sender)} bytes; the limit is {NAME_MAX}")
     if not 0 <= priority < PRIORITIES:
         raise InvalidParamError(f"{what}: priority {priority} is not between 0 and {PRIORITIES - 1}")
-    return MsgMessage(type, version, size, len(sender), priority)
+    return tuple.__new__(MsgMessage, (type, version, size, len(sender), priority))
 
 
 def to_message(
@@ -176,18 +176,9 @@ def to_message(
     answer: Callable[[Buffer, int, int, Name], bool],
 ) -> Message:
     """Build a `Message` from its IPC form.  `answer` is the function that `Message.reply` calls."""
-    return Message(
-        data=data,
-        size=head.message.data_size,
-        priority=head.message.priority,
-        type=head.message.type,
-        version=head.message.version,
-        sender=sender,
-        sent=head.sent / NANOSECONDS,
-        id=MessageId(head.nodeid, head.serial),
-        wants_reply=head.sender_id != 0,
-        _answer=answer,
-    )
+    type, version, size, _, priority = head.message
+    sent, id = head.sent / NANOSECONDS, MessageId(head.nodeid, head.serial)
+    return Message(data, size, priority, type, version, sender, sent, id, head.sender_id != 0, answer)
 
 
 def to_status(answer: MsgStatusResponse | MsgListed) -> Status:

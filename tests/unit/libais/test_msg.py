@@ -88,6 +88,21 @@ def test_messages_of_an_interrupted_get_many_are_returned_next(
     assert [message.data for message in queue.get_many(2)] == [b"4"]
 
 
+def test_ticket_of_an_interrupted_get_many_is_cancelled(
+    executive: ScriptedExecutive, handle: msg.Handle
+) -> None:
+    executive.respond(CsError.OK)
+    queue = handle.open("orders")
+    with pytest.raises(gevent.Timeout), gevent.Timeout(0.02):
+        queue.get_many()
+    assert executive.rings[1].write(pack_response(MsgRequest.GET_MANY, CsError.OK) + packed(b"", ticket=7))
+    executive.respond(CsError.OK)
+    answer(executive, b"1")
+    assert queue.get().data == b"1"
+    _, _, give_up, _ = (executive.request() for _ in range(4))
+    assert layout.MSG_WAIT_REQUEST.unpack(give_up)[::2] == (MsgRequest.GIVE_UP, 7)
+
+
 def test_get_many_falls_back_to_get_on_an_older_daemon(
     executive: ScriptedExecutive, handle: msg.Handle
 ) -> None:

@@ -53,9 +53,8 @@ class Reader:
     def first(self) -> tuple[int, bytes]:
         """Return the priority and content of the next message. The content is b"" if none is available."""
         for priority, area in enumerate(self.queue.areas):
-            position = max(self.next[priority], area.first)
-            if position < area.end:
-                return priority, content_of(area.messages[position - area.first])
+            if area.messages and (index := self.next[priority] - area.first) < len(area.messages):
+                return priority, content_of(area.messages[max(0, index)])
         return 0, b""
 
     def advance(self, priority: int) -> int:

@@ -29,13 +29,8 @@ from aisexec.services.data.msg.persistence import Persistence
 from aisexec.services.data.msg.queue import Queue
 from aisexec.services.data.msg.reader import Get, HeldResponse, Reader, request_with
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from aisexec_ipc.layouts.msg import (
-    MSG_RECEIVED_RESPONSE,
-    MsgMessage,
-    MsgReceivedResponse,
-    MsgRequest,
-)
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import ANY_SIZE, MSG_RECEIVED_RESPONSE, MsgMessage, MsgRequest
 
 REMOVAL_DELAY: Final = 0.005
 """Seconds for which removals are batched.
@@ -47,6 +42,8 @@ SECOND = 10**9
 
 _HEAD = MSG_RECEIVED_RESPONSE.offset_of("sender_id")
 _head = struct.Struct("<i4xi4xi4xQ").pack
+_response_head = RESPONSE_HEADER.struct.pack
+_pack_received = MSG_RECEIVED_RESPONSE.struct.pack
 NOTHING = MsgMessage(0, 0, 0, 0, 0)
 
 
@@ -56,8 +53,7 @@ def received(
     """Encode the response to a receiving call: a message, an error, or a ticket to wait on."""
     if stored:
         return _head(request, _HEAD + len(stored), error, ticket) + stored
-    size = MSG_RECEIVED_RESPONSE.size
-    return MSG_RECEIVED_RESPONSE.pack(MsgReceivedResponse(request, size, error, ticket, 0, 0, 0, 0, message))
+    return _pack_received(request, _HEAD + MSG_STORED.size, error, ticket, 0, 0, 0, 0, *message)
 
 
 class Reading:
@@ -195,23 +191,31 @@ class Reading:
         self._schedule_removals(reader)
         return True
 
-    def take_many(self, reader: Reader, client: int, limit: int) -> None:
-        """Answer a client with up to `limit` messages. If `removal: first` is set, the answer is empty."""
+    def take_many(self, reader: Reader, client: int, limit: int, timeout: float) -> None:
+        """Answer a client with up to `limit` messages, or with none if `removal: first` is set.
+
+        If the queue has no message and `timeout` is positive, the answer is a ticket for the next one.
+        """
         answers: list[bytes] = []
-        size = 0
-        while len(answers) < min(limit, MSG_MANY_MAX) and not self.removes_first:
+        size, limit = 0, 0 if self.removes_first else min(limit, MSG_MANY_MAX)
+        while len(answers) < limit:
             priority, stored = self._next(reader)
             if not stored or size + len(stored) > MSG_MANY_BYTES_MAX:
                 break
             self._advance(reader, priority)
             answers.append(received(MsgRequest.GET, CsError.OK, stored=stored))
             size += len(answers[-1])
-        head = ResponseHeader(MsgRequest.GET_MANY, RESPONSE_HEADER.size + size, CsError.OK)
-        self._context.respond(client, b"".join((RESPONSE_HEADER.pack(head), *answers)))
+        body = b"".join(answers)
+        if not answers:
+            reader.announced = 0
+            if timeout > 0 and limit and not stored:
+                ticket = next(self._numbers)
+                self._add_call(reader, ANY_SIZE, self._context.now + timeout, ticket)
+                body = received(MsgRequest.GET, CsError.OK, ticket=ticket)
+        head = _response_head(MsgRequest.GET_MANY, RESPONSE_HEADER.size + len(body), CsError.OK)
+        self._context.respond(client, head + body)
         if answers:
             self._schedule_removals(reader)
-        else:
-            reader.announced = 0
 
     def _next(self, reader: Reader) -> tuple[int, bytes]:
         if self.paused or (self.persistence is not None and self.persistence.blocks(reader.queue)):
@@ -241,15 +245,17 @@ class Reading:
 
     def wait(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> None:
         """Make a call wait for the next message. If it has no ticket yet, send its client a new ticket."""
-        call, asks = Get(reader.conn.client, reader=reader, room=room, until=until), bool(ticket)
-        ticket = ticket or next(self._numbers)
-        reader.waiting[ticket] = call
-        self._tickets.add(ticket, call)
-        self._timeouts.set(max(0.0, until - self._context.now), ticket)
+        asks, ticket = bool(ticket), ticket or next(self._numbers)
+        self._add_call(reader, room, until, ticket)
         if asks:
-            self._tickets.claim(call.client._replace(id=client), ticket)
+            self._tickets.claim(reader.conn.client._replace(id=client), ticket)
         else:
             self._context.respond(client, received(MsgRequest.GET, CsError.OK, ticket=ticket))
+
+    def _add_call(self, reader: Reader, room: int, until: float, ticket: int) -> None:
+        call = reader.waiting[ticket] = Get(reader.conn.client, reader=reader, room=room, until=until)
+        self._tickets.add(ticket, call)
+        self._timeouts.set(max(0.0, until - self._context.now), ticket)
 
     def end_held(self, is_meant: Callable[[HeldResponse], bool]) -> None:
         """Mark the held responses that match `is_meant` as interrupted.

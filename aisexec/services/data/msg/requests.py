@@ -57,6 +57,7 @@ from aisexec_ipc.layouts.msg import (
     MSG_SEND_REQUEST,
     MSG_THRESHOLDS_REQUEST,
     MSG_THRESHOLDS_RESPONSE,
+    MSG_TIMEOUT,
     MSG_TRACK_REQUEST,
     MSG_WAIT_REQUEST,
     PRIORITIES,
@@ -91,6 +92,10 @@ _NAMED: Mapping[MsgRequest, Callable[[bytes], Operation]] = {
 _DONE: Mapping[int, bytes] = {number: pack_response(number, CsError.OK) for number in MsgRequest}
 _send_head = MSG_SEND_REQUEST.struct.unpack_from
 _get_head = MSG_GET_REQUEST.struct.unpack_from
+_get_many_head = MSG_GET_MANY_REQUEST.struct.unpack_from
+_wait_head = MSG_WAIT_REQUEST.struct.unpack_from
+_WAITING_SIZE = MSG_GET_MANY_REQUEST.size + MSG_TIMEOUT.size
+_ACK_FLAGS = int(MsgAckFlag.DELIVERED)
 
 Handler = Callable[[Connection, bytes], None]
 
@@ -248,8 +253,9 @@ class Requests:
         pending = self._pending.pop(serial, None)
         if pending is None:
             return
-        self.full += error is CsError.QUEUE_FULL
-        self.late += error is CsError.NOT_EXIST and pending.request in _REPLIES
+        if error is not CsError.OK:
+            self.full += error is CsError.QUEUE_FULL
+            self.late += error is CsError.NOT_EXIST and pending.request in _REPLIES
         if self._outbox.closed if self._table.synchronised else (self.safe and pending.request in _SENDING):
             self._delayed.append((pending, error, number))
         elif pending.conn.client.id in self.connections:
@@ -509,7 +515,7 @@ class Requests:
         self._outbox.submit(parts, safe=self.safe)
 
     def _check_send(self, flags: int, priority: int, size: int, destination: bytes) -> CsError:
-        if flags & ~int(MsgAckFlag.DELIVERED):
+        if flags & ~_ACK_FLAGS:
             return CsError.BAD_FLAGS
         if priority >= PRIORITIES or not destination:
             return CsError.INVALID_PARAM
@@ -557,7 +563,7 @@ class Requests:
         if about.sender_size + about.data_size != len(tail):
             raise BadMessageError(f"reply size {about.data_size} does not match the request's length")
         error = CsError.OK
-        if request.flags & ~int(MsgAckFlag.DELIVERED):
+        if request.flags & ~_ACK_FLAGS:
             error = CsError.BAD_FLAGS
         elif about.data_size > self.limits.message_bytes:
             error = CsError.TOO_BIG
@@ -593,18 +599,20 @@ class Requests:
             self.reading.wait(reader, conn.client.id, room, until)
 
     def _on_get_many(self, conn: Connection, message: bytes) -> None:
-        request = MSG_GET_MANY_REQUEST.unpack(message)
-        reader = self._reader(conn, request.queue)
+        request, _, number, most = _get_many_head(message)
+        reader, timeout = self._reader(conn, number), 0
         if reader is None:
-            self._answer(conn, request.id, CsError.BAD_HANDLE)
-        else:
-            self.reading.take_many(reader, conn.client.id, request.most)
+            self._answer(conn, request, CsError.BAD_HANDLE)
+            return
+        if len(message) == _WAITING_SIZE and not self._has_too_many_calls(conn):
+            (timeout,) = MSG_TIMEOUT.unpack_from(message, _WAITING_SIZE - MSG_TIMEOUT.size)
+        self.reading.take_many(reader, conn.client.id, most, timeout / SECOND)
 
     def _answer_get(self, conn: Connection, error: CsError) -> None:
         self._context.respond(conn.client.id, received(MsgRequest.GET, error))
 
     def _on_wait(self, conn: Connection, message: bytes) -> None:
-        ticket = MSG_WAIT_REQUEST.unpack(message).ticket
+        _, _, ticket = _wait_head(message)
         call = self._tickets.claim(conn.client, ticket)
         if call is None:
             self._context.respond(conn.client.id, received(MsgRequest.WAIT, CsError.NOT_EXIST))

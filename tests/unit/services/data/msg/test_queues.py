@@ -244,3 +244,19 @@ def test_status_reports_usage_and_close_time(ring: Ring) -> None:
     assert one.status().close_time == 0
     one.close()
     assert one.status().close_time > 0
+
+
+@pytest.mark.parametrize("timeout", [b"", msg.MSG_TIMEOUT.pack(0), msg.MSG_TIMEOUT.pack(SECOND)])
+def test_get_many_gives_a_ticket_only_if_it_may_wait(timeout: bytes) -> None:
+    node = Node(1)
+    Ring(node)
+    reader = FakeClient(node)
+    assert reader.open() == OK
+    request = pack(msg.MSG_GET_MANY_REQUEST, MsgRequest.GET_MANY, 1, 5, tail=timeout)
+    first = msg.split_responses(reader.call(request))
+    tickets = [msg.MSG_RECEIVED_RESPONSE.unpack(one).ticket for one in first]
+    assert len(tickets) == any(timeout)
+    assert (reader.put(b"a"), reader.put(b"b")) == (OK, OK)
+    answers = [reader.call(wait_request(ticket)) for ticket in tickets]
+    answers += msg.split_responses(reader.call(request))
+    assert list(map(received, answers)) == [(OK, b"a"), (OK, b"b")]
