@@ -1,15 +1,19 @@
-"""Synchronises the services after a membership change, one service at a time (docs/protocol/totem.md 12).
+"""Synchronises the services after a membership change, in rounds (docs/protocol/totem.md 12).
 
 After each regular configuration, every member multicasts the list of its services. All members then go
 through the union of the lists in order. A member sends a barrier when it has sent all its state for the
-current service, or at once if it lacks the service. When all barriers are delivered, the service is activated
-on every member at the same point in the total order.
+services of the current round, or at once if it lacks them. When all barriers are delivered, these services
+are activated in order of id, on every member at the same point in the total order.
+
+Corosync and release 1.4.0 run a round for each service. Without them, services share rounds (ROUND_STARTS).
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from enum import Enum
+from itertools import groupby
 from typing import Final, Protocol
 
 from aisexec.limits import SERVICES_COUNT_MAX, SYNC_SERVICES_MAX
@@ -29,7 +33,21 @@ from aisexec.services.base.messages import (
 from aisexec.services.base.service import Service
 from aisexec.services.base.timers import Alarm
 from aisexec.services.configuration.definitions.messages import SERVICE as DEFINITIONS
+from aisexec.services.corosync.cpg.joinlist import SERVICE as CPG
+from aisexec.services.data.ckpt.messages import SERVICE as CKPT
+from aisexec.services.ledger.facts import SERVICE as LEDGER
 from aisexec.totem.types import Configuration, RingId
+
+ROUND_STARTS: Final = (CPG, LEDGER, CKPT)
+"""The service ids at which a new round begins. They are part of the protocol.
+
+What a service sends must not depend on the activation of another service of its round.
+
+* cmap is alone, so that a node with an outdated configuration exits before its votes and processes count.
+* cpg, quorum and votequorum decide quorum.
+* The ledger, the definitions and durable state announce that decision, and choose whose state applies.
+* The services from ckpt on merge their state by that choice.
+"""
 
 PACED_STEP_INTERVAL: Final = 0.005
 """Seconds between the steps of a service that waits for a client, such as the quorum device.
@@ -43,7 +61,7 @@ class State(Enum):
 
     IDLE = "idle"
     BUILDING = "waiting for the members' service lists"
-    PROCESSING = "processing a service"
+    PROCESSING = "processing the services of a round"
 
 
 class SyncHost(Protocol):
@@ -80,7 +98,7 @@ class Sync(SyncState):
         assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
         self.running = True
         self.last_barrier_sent = False
-        """True from sending the barrier of the last service until synchronisation completes."""
+        """True from sending the barrier of the last round until synchronisation completes."""
         self.aisexec_members: frozenset[int] = frozenset()
         """The members that run aisexec and not corosync, according to their service lists."""
         self.previous_release: frozenset[int] = frozenset()
@@ -94,18 +112,21 @@ class Sync(SyncState):
         self._state = State.IDLE
         self._ring_id: RingId | None = None
         self._barrier = b""
-        """The barrier message of the current ring, which is the same for all members and services."""
+        """The barrier message of the current ring, which is the same for all members and rounds."""
         self._members: tuple[int, ...] = ()
         # For each service, the members that have been with us since it was last synchronised.
         self._trans: dict[int, tuple[int, ...]] = dict.fromkeys(self._own, ())
         self._synchronised = set(self._own)
         self._ever_synchronised: set[int] = set()
         self._received: set[int] = set()
-        self._order: list[int] = []
+        self._rounds: list[list[Service]] = []
+        """This node's services in each round. A round may have services of other members only."""
         self._index = 0
+        self._sending: list[Service] = []
+        """The services of the current round that have not yet sent all their state."""
         self._unsent: Callable[[], bool] | None = None
         self.is_paced = False
-        """True if the current service waits for a client."""
+        """True if a service of the current round waits for a client."""
         self._pause: Alarm | None = None
 
     # Configurations.
@@ -140,7 +161,6 @@ class Sync(SyncState):
         self._received = set()
         self.aisexec_members = self.previous_release = self.serving = frozenset()
         self._members_by_service = {}
-        self._order = list(self._own)
         self._state = State.BUILDING
         self.came_along = self._transitional & set(change.members)
         self._synchronised -= self._ever_synchronised
@@ -150,9 +170,8 @@ class Sync(SyncState):
             service.sync_init(trans, self._members, change.ring_id)
 
     def _abort(self) -> None:
-        if self._state is State.PROCESSING and self._index < len(self._order):
-            service = self._own.get(self._order[self._index])
-            if service is not None:
+        if self._state is State.PROCESSING:
+            for service in self._rounds[self._index]:
                 service.sync_abort()
         self._state = State.IDLE
         self._ring_id = None
@@ -198,8 +217,6 @@ class Sync(SyncState):
                 self._host.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
                 continue
             self._members_by_service[number] = self._members_by_service.get(number, frozenset()) | {nodeid}
-            if number not in self._order:
-                self._order.append(number)
         arriving = False
         if build.service_list[-len(AISEXEC_MARK) :] == AISEXEC_MARK:
             self.aisexec_members |= {nodeid}
@@ -217,18 +234,24 @@ class Sync(SyncState):
             for member in sorted(outdated):
                 self._host.refuse_outdated(member)
         else:
-            self._order.sort()
+            self._rounds = self._plan_rounds()
             self._start(0)
+
+    def _plan_rounds(self) -> list[list[Service]]:
+        """Divide the services into rounds. All members get the same rounds from the same service lists."""
+        are_shared = self.all_run_aisexec and not self.previous_release
+        numbers = sorted({*self._own, *self._members_by_service})
+        rounds = groupby(numbers, lambda number: bisect_right(ROUND_STARTS, number) if are_shared else number)
+        return [[self._own[number] for number in group if number in self._own] for _, group in rounds]
 
     def _on_barrier(self, nodeid: int) -> None:
         if self._state is not State.PROCESSING or not self._all_received(nodeid):
             return
-        service = self._own.get(self._order[self._index])
-        if service is not None:
+        for service in self._rounds[self._index]:
             service.sync_activate()
             self._synchronised.add(service.id)
             self._ever_synchronised.add(service.id)
-        if self._index + 1 < len(self._order):
+        if self._index + 1 < len(self._rounds):
             self._start(self._index + 1)
             return
         self._state = State.IDLE
@@ -245,6 +268,7 @@ class Sync(SyncState):
     def _start(self, index: int) -> None:
         self._state = State.PROCESSING
         self._index, self.is_paced = index, False
+        self._sending = self._rounds[index]
         self._received = set()
         self._send(self._process)
 
@@ -278,8 +302,8 @@ class Sync(SyncState):
 
     def _process(self) -> bool:
         assert self._ring_id is not None
-        service = self._own.get(self._order[self._index])
-        if service is not None and not service.sync_process():
+        self._sending = [service for service in self._sending if not service.sync_process()]
+        if self._sending:
             return False
         self._unsent = None
         if not self._send_barrier():
@@ -289,5 +313,5 @@ class Sync(SyncState):
     def _send_barrier(self) -> bool:
         assert self._ring_id is not None
         sent = self._host.multicast_sync(self._barrier)
-        self.last_barrier_sent = sent and self._index + 1 == len(self._order)
+        self.last_barrier_sent = sent and self._index + 1 == len(self._rounds)
         return sent

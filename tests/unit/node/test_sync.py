@@ -11,6 +11,7 @@ from aisexec.node.sync import DEFINITIONS, Sync
 from aisexec.services.base.messages import (
     AISEXEC_MARK,
     BARRIER,
+    HAS_CHARTERS,
     SERVICE_BUILD,
     Barrier,
     ExecHeader,
@@ -281,3 +282,47 @@ def test_aisexec_node_without_the_word_for_charters_runs_the_previous_release() 
     assert (host.sync.aisexec_members, host.sync.previous_release) == ({1, 2}, {2})
     host.ring((1, 3), (1,), NEXT)
     assert not host.sync.previous_release
+
+
+def test_services_of_a_round_send_together_and_are_activated_in_order() -> None:
+    host = FakeHost(2, 5, DEFINITIONS)
+    host.ring((1, 2), (1,))
+    for nodeid in (1, 2):
+        host.sync.deliver(nodeid, host.sent[0])
+    host.sync._own[2].left = 2  # type: ignore[attr-defined]
+    del host.calls[:]
+    host.token()
+    assert host.barriers_sent() == 0
+    host.token()
+    host.barrier(1, 2)
+    assert host.calls == [("process", 2), ("process", 5), ("process", 2), ("activate", 2), ("activate", 5)]
+    assert (host.barriers_sent(), host.done) == (1, 0)
+
+
+def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
+    host = FakeHost(2, 5, DEFINITIONS)
+    host.ring((1,), ())
+    host.sync.deliver(1, host.sent[0])
+    host.ring((1, 2), (1,), NEXT)
+    assert [call[1] for call in host.calls if call[0] == "abort"] == [2, 5]
+
+
+@pytest.mark.parametrize(
+    ("tail", "rounds"),
+    [
+        pytest.param((HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="aisexec"),
+        pytest.param((0, 0, *AISEXEC_MARK), 13, id="1.4.0"),
+        pytest.param((0, 0, 0, 0), 13, id="corosync"),
+    ],
+)
+def test_services_share_rounds_only_if_all_members_do(tail: tuple[int, ...], rounds: int) -> None:
+    host = FakeHost(0, 2, 3, 5, 13, 14, 15, *range(18, 24))
+    host.ring((1, 2), (1,))
+    build = SERVICE_BUILD.unpack(host.sent[0])
+    other = build._replace(service_list=build.service_list[: -len(tail)] + tail)
+    host.sync.deliver(1, host.sent[0])
+    host.sync.deliver(2, SERVICE_BUILD.pack(other))
+    while not host.done:
+        host.token()
+        host.barrier(1, 2)
+    assert host.barriers_sent() == rounds

@@ -520,7 +520,7 @@ def _never_in_step() -> Patches:
     barrier = sync.Sync._on_barrier
 
     def deaf(self: sync.Sync, nodeid: int) -> None:
-        if self._index + 1 < len(self._order) or not self._host.core.me % 2:  # type: ignore[attr-defined]
+        if self._index + 1 < len(self._rounds) or not self._host.core.me % 2:  # type: ignore[attr-defined]
             barrier(self, nodeid)
 
     return [(sync.Sync, "_on_barrier", deaf)]
