@@ -42,6 +42,23 @@ def acceptable(core: Core, token: wire.CommitToken) -> bool:
     )
 
 
+def has_abandoned(core: Core, join: wire.Join) -> bool:
+    """Return whether a JOIN in COMMIT or RECOVERY shows that its sender has given up the new ring.
+
+    A member that has not had the commit token still sends its old ring's number, and its lists only grow. If
+    they have a new node, or have a member as failed, it has moved on since it agreed and will drop the token.
+    corosync then waits for the token timeout. In a probe round, the lists can also shrink.
+    """
+    if join.system_from not in core.new_memb:
+        return False
+    if join.ring_seq >= core.ring_id.seq:
+        return True
+    if core.state is not State.COMMIT or core.connectivity.suspected:
+        return False
+    new = set(join.proc).difference(join.failed, core.proc, core.failed)
+    return bool(new) or not set(join.failed).isdisjoint(core.new_memb)
+
+
 def enter_commit(core: Core, token: wire.CommitToken) -> None:
     """Enter COMMIT: add this node's entry to the commit token and forward it."""
     core.save_old_ring()
@@ -56,9 +73,13 @@ def enter_commit(core: Core, token: wire.CommitToken) -> None:
     core.effects.append(StoreRingId(core.ring_id.seq))
     core.enter(State.COMMIT)
     send_commit_token(core, token._replace(memb=_fill_entry(core, token), memb_index=index))
-    core.arm_token_timers()
     core.flow.reset()
     core.widen(False)
+    # Consensus shows only that each member reaches the representative. The link to the next member may still
+    # be coming up, so retransmit as often as a JOIN at first. The interval doubles from there.
+    core.token_held = False
+    core.resend_after = min(core.settings.join, core.settings.token_retransmit)
+    core.arm_token_timers()
     core.stats.commit_entered += 1
 
 
@@ -92,6 +113,15 @@ def complete(core: Core, token: wire.CommitToken) -> bool:
         return False
     ours = token.memb[token.addr.index(core.me)]
     return ours[:3] == (core.old_ring_id, core.old_aru, core.my_high_delivered)
+
+
+def has_circled_twice(core: Core, token: wire.CommitToken) -> bool:
+    """Return whether all members have entered RECOVERY with this token.
+
+    A duplicate from the first rotation must not start the ring. A member would then retransmit the ORF token
+    in place of a commit token that its successor has missed.
+    """
+    return token.ring_id == core.ring_id and token.token_seq > len(token.addr)
 
 
 def send_commit_token(core: Core, token: wire.CommitToken) -> None:

@@ -113,6 +113,7 @@ def visit_in_recovery(core: Core, *, seq: int, aru: int, retrans_flg: int) -> in
     else:
         core.rotation_counter = 0
     if core.rotation_counter == 2:
+        core.resend_after = core.settings.token_retransmit
         enter_operational(core)
         core.rotation_counter = core.retrans_flg_count = 0
     return retrans_flg

@@ -13,7 +13,7 @@ from enum import Enum, auto
 from aisexec.totem import _reception as reception
 from aisexec.totem import early_consensus, wire
 from aisexec.totem._visit import reclaim_token, send_early, token_arrived
-from aisexec.totem.commit import acceptable, complete, enter_commit
+from aisexec.totem.commit import acceptable, complete, enter_commit, has_abandoned, has_circled_twice
 from aisexec.totem.consensus import consensus_timeout, ignored_in_operational, process_join, stop_awaiting
 from aisexec.totem.core import Core, GatherReason, RingUser, State
 from aisexec.totem.gather import add_proc, enter_gather, schedule_join, send_join, send_leave
@@ -366,7 +366,7 @@ def _on_join(core: Core, frame: bytes, sender: str) -> None:
             process_join(core, join)
     elif core.state is State.GATHER:
         process_join(core, join)
-    elif join.system_from in core.new_memb and join.ring_seq >= core.ring_id.seq:
+    elif has_abandoned(core, join):
         _join_while_forming(core, join)
 
 
@@ -414,7 +414,7 @@ def _on_commit_token(core: Core, frame: bytes, sender: str) -> None:
     elif core.state is State.COMMIT:
         if complete(core, token):
             enter_recovery(core, token)
-    elif core.i_am_rep and not core.originated_orf and token.ring_id == core.ring_id:
+    elif core.i_am_rep and not core.originated_orf and has_circled_twice(core, token):
         start_ring(core, first_token(core))
 
 
