@@ -5,12 +5,18 @@ The decoder follows the type annotations, so untrusted input cannot choose which
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from functools import cache
+from functools import cache, lru_cache
+from math import isnan
 from types import UnionType
-from typing import Any, Final, get_args, get_origin, get_type_hints
+from typing import Any, Final, NoReturn, get_args, get_origin, get_type_hints
+
+Converter = Callable[[Any], Any]
+
+MEMBERS_CACHED_MAX: Final = 64
+"""The number of values of each enumeration whose members are kept, because looking one up is slow."""
 
 
 def plain(value: Any) -> Any:
@@ -27,29 +33,58 @@ def plain(value: Any) -> Any:
     return value
 
 
-_hints: Final[Callable[[Any], dict[str, Any]]] = cache(get_type_hints)
-
-
 def typed(kind: Any, value: Any) -> Any:
     """Convert JSON to the annotated type. Numbers keep their type, because component keys hash the `repr`."""
-    if kind in (str, bool) and type(value) is kind:
-        return value
-    if kind in (int, float) and type(value) in (int, kind) and float(value) == float(value):  # not NaN
-        return value
+    return _converter(kind)(value)
+
+
+@cache
+def _converter(kind: Any) -> Converter:
+    """Return the converter of a type. A large ring decodes too much to inspect the type for each value."""
+    if kind in (str, bool):
+        return lambda value: value if type(value) is kind else _refuse(kind)
+    if kind in (int, float):
+        types = int, kind
+        return lambda value: value if type(value) in types and not isnan(value) else _refuse(kind)
     if isinstance(kind, UnionType):
-        return None if value is None else typed(get_args(kind)[0], value)
-    if get_origin(kind) is tuple and isinstance(value, list):
-        kinds = get_args(kind)
-        return _typed_items(kinds[:1] * len(value) if kinds[-1] is ... else kinds, value)
-    if isinstance(kind, type) and issubclass(kind, Enum) and type(value) in (int, str):
-        return kind(value)
-    if hasattr(kind, "_fields") and isinstance(value, list):
-        return kind(*_typed_items(tuple(_hints(kind).values()), value))
-    if is_dataclass(kind) and isinstance(value, dict) and value.keys() <= _hints(kind).keys():
-        members = {name: typed(_hints(kind)[name], item) for name, item in value.items()}
-        return kind(**members)  # type: ignore[operator]
+        first = _converter(get_args(kind)[0])
+        return lambda value: None if value is None else first(value)
+    if get_origin(kind) is tuple and get_args(kind)[-1] is ...:
+        item = _converter(get_args(kind)[0])
+        return lambda value: tuple(map(item, value)) if isinstance(value, list) else _refuse(kind)
+    if get_origin(kind) is tuple:
+        return _tuple_converter(tuple, get_args(kind))
+    if isinstance(kind, type) and issubclass(kind, Enum):
+        member = lru_cache(maxsize=MEMBERS_CACHED_MAX)(kind)
+        return lambda value: member(value) if type(value) in (int, str) else _refuse(kind)
+    if hasattr(kind, "_fields"):
+        return _tuple_converter(kind, get_type_hints(kind).values())
+    if is_dataclass(kind):
+        return _dataclass_converter(kind)
+    return lambda value: _refuse(kind)
+
+
+def _tuple_converter(kind: Any, item_kinds: Iterable[Any]) -> Converter:
+    items = [_converter(one) for one in item_kinds]
+
+    def convert(value: Any) -> Any:
+        if not isinstance(value, list):
+            _refuse(kind)
+        return tuple.__new__(kind, [item(one) for item, one in zip(items, value, strict=True)])
+
+    return convert
+
+
+def _dataclass_converter(kind: Any) -> Converter:
+    hints = get_type_hints(kind)
+
+    def convert(value: Any) -> Any:
+        if not (isinstance(value, dict) and value.keys() <= hints.keys()):
+            _refuse(kind)
+        return kind(**{name: typed(hints[name], item) for name, item in value.items()})
+
+    return convert
+
+
+def _refuse(kind: Any) -> NoReturn:
     raise TypeError(f"expected {kind.__name__}")
-
-
-def _typed_items(kinds: tuple[Any, ...], values: list[Any]) -> tuple[Any, ...]:
-    return tuple(typed(kind, value) for kind, value in zip(kinds, values, strict=True))

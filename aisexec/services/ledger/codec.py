@@ -108,6 +108,7 @@ def _parse(content: bytes) -> Any:
     return json.loads(content, parse_int=_integer, parse_float=_seconds, parse_constant=_seconds)
 
 
+@lru_cache(maxsize=1024)  # the hellos of a ring repeat the same node ids, votes and times
 def _integer(text: str) -> int:
     if not 0 <= int(text) < 2**64:
         raise ValueError(f"{text[:30]} is not a number between 0 and 2**64")

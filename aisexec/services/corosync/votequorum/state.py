@@ -91,7 +91,8 @@ class VoterList:
     @property
     def members(self) -> list[Voter]:
         """The nodes whose votes currently count."""
-        return [node for node in self._nodes if node.is_member]
+        member = NodeState.MEMBER  # not `is_member`: each count of the votes comes here several times
+        return [node for node in self._nodes if node.state is member]
 
     @property
     def is_full(self) -> bool:
