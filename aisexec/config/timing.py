@@ -290,6 +290,7 @@ class Timing:
             downcheck=self["downcheck"] / 1000,
             fail_recv_const=self["fail_recv_const"],
             seqno_unchanged_const=self["seqno_unchanged_const"],
+            parks_token=self.derived["seqno_unchanged_const"].source.startswith("default"),
             miss_count_const=self["miss_count_const"],
             window_size=self["window_size"],
             max_messages=self["max_messages"],

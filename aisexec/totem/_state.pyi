@@ -125,6 +125,8 @@ class CoreState:
     """The number of messages in the last rotation: the fcc of the token that this node last forwarded."""
     resend_after: float
     """The token retransmission timeout in seconds while the ring is not idle."""
+    parking: int
+    """The parking count after the last visit: 1 if this node asked to park the token, more if it agreed."""
     def widen(self, wide: bool) -> None:
         """Enable or disable adaptive token visits, and reset their state.
 

@@ -104,7 +104,8 @@ cdef class CoreState:
         cdef double delay = self.merge
         if self.timers.deadlines[MERGE] < INFINITY or (self.ring_rep != self.me and not self.connectivity.excluded):
             return
-        if self.my_seq_unchanged > self.seqno_unchanged_const:
+        if self.my_seq_unchanged > self.seqno_unchanged_const or (
+                self.parking > 1 and self.now - self.last_token_at > self.hold / 2):
             delay = max(delay, self.hold)
         self.timers.deadlines[MERGE] = self.now + delay
 
@@ -122,6 +123,8 @@ cdef class CoreState:
         cdef double rotation = self.now - self.last_token_at
         if not self.wide:
             return
+        if self.parking > 1:
+            rotation = self.last_rotation  # the time for which the token was parked predicts nothing
         # Use the shorter of two rotations: one that was slow because of a lost token predicts nothing.
         self.resend_after = min(
             self.token_retransmit, max(_resend_min, _resend_rotations * min(rotation, self.last_rotation)))

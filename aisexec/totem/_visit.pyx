@@ -46,6 +46,10 @@ cdef enum Verdict:
     NON_MEMBER_ARU
     OUT_OF_WINDOW
 
+cdef enum:
+    # The parking count has one byte of the token's header.
+    PARKING_MAX = 255
+
 cdef struct Visit:
     # The fields of the outgoing token.
     uint32_t seq
@@ -55,6 +59,7 @@ cdef struct Visit:
     uint32_t rtr[RTR_MAX]
     uint32_t fcc
     uint32_t backlog
+    int parking
     # Messages sent in this visit, retransmissions included, and how many more are allowed.
     uint32_t sent
     int64_t allowed
@@ -211,6 +216,7 @@ cdef bint take_up(CoreState core) except -1:
     frame = PyBytes_FromStringAndSize(<char *>token, sizeof(OrfTokenHead))
     token = <OrfTokenHead *>PyBytes_AS_STRING(frame)
     token.token_seq += <uint32_t>(len(core.memb) - 1)
+    token.encapsulated = 0
     core.own_token = frame
     core.token_reclaimed = True
     core.last_token_frame = b""  # retransmitting it now would create a second token
@@ -247,6 +253,7 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     cdef uint32_t early = _sent_early(core, came)
     cdef uint32_t last_aru, retrans_flg
     cdef int64_t queued
+    cdef bint parks = core.wide and not recovers and core.chosen.parks_token and 1 < len(core.memb) <= PARKING_MAX
     cdef bint holding
     cdef list behind
     cdef Visit visit
@@ -256,7 +263,7 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     core.token_reclaimed = False
     core.note_running()
     _notice_idleness(core, came.seq)
-    holding = core.token_held and core.keeps_token(came.seq)
+    holding = core.token_held and not (parks and came.encapsulated) and core.keeps_token(came.seq)
     if not recovers:
         _release(core, queue, came.aru)
     _hand_down(core)
@@ -286,6 +293,13 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
         failed_to_receive(core, _members(core))
         return 0
 
+    visit.parking = _count_parking(core, came, &visit) if parks and not holding else 0
+    core.parking = visit.parking
+    if visit.parking:
+        core.token_held = visit.parking > 1
+        core.schedule_merge_detect()
+        if visit.parking > len(core.memb):
+            holding, visit.parking = True, 1
     core.my_token_seq = came.token_seq
     core.passed_on = visit.seq
     core.sent_by_all = visit.fcc
@@ -314,6 +328,31 @@ cdef int _notice_idleness(CoreState core, uint32_t seq) except -1:
         core.my_seq_unchanged = 0
     core.token_held = core.my_seq_unchanged > limit if core.ring_rep == core.me else core.my_seq_unchanged >= limit
     return 0
+
+
+cdef int _count_parking(CoreState core, const OrfTokenHead *came, const Visit *visit) except -1:
+    """Return the parking count after this visit (docs/protocol/totem.md 16.3).
+
+    A member that wants to park the token sets it to 1. Each member that needs no further visit adds one, and any
+    other resets it. A count above the number of members thus means that this member parks the token.
+    """
+    cdef bint is_last_sender = core.last_sent_seq == visit.seq
+    if visit.requests or visit.aru != visit.seq or core.send_queue or core.token_callback_wanted:
+        return 0
+    if visit.sent:
+        return is_last_sender and not came.fcc  # a busy ring would fetch the token at once
+    if not came.encapsulated or core.staging.staged or not _can_deliver_all(core, visit.seq):
+        # After a synchronisation there is no last sender.
+        return is_last_sender or core.my_seq_unchanged > 1
+    if came.encapsulated >= len(core.memb) and core.hold_cancels:
+        return 1
+    return came.encapsulated + 1
+
+
+cdef bint _can_deliver_all(CoreState core, uint32_t seq) except -1:
+    """Return whether no message up to `seq` waits for a further visit to become safe."""
+    cdef uint32_t waiting = seq - core.my_high_delivered
+    return not waiting or len(core.regular_q.ordered(core.my_high_delivered, seq, True, core.safe_aru)) == waiting
 
 
 cdef int _release(CoreState core, SortQueue queue, uint32_t token_aru) except -1:
@@ -430,7 +469,7 @@ cdef bytes _pack(CoreState core, const OrfTokenHead *came, const Visit *visit, u
     cdef RtrItem *items = <RtrItem *>(<char *>token + sizeof(OrfTokenHead))
     cdef int i
     token[0] = came[0]
-    token.encapsulated = 0
+    token.encapsulated = visit.parking
     token.nodeid = core.me
     token.target_nodeid = 0
     token.seq = visit.seq

@@ -163,6 +163,7 @@ class Core(CoreState):
         self.sent_early_with = 0
         """The token_seq of the token with which `sent_early` messages were sent (`_visit.send_early`)."""
         self.token_held = False
+        self.parking = 0
         self.hold_cancels = 0
         """The number of HOLD CANCEL frames received since the last token visit."""
         self.aru_count = 0
@@ -326,8 +327,11 @@ class Core(CoreState):
             self._send_hold_cancel()
 
     def repeat_hold_cancel(self) -> None:
-        """Repeat a HOLD CANCEL that has not brought the token, since the holder may have missed it."""
-        if self.wide and self.hold_cancelled_after == self.my_token_seq:
+        """Repeat a HOLD CANCEL that has not brought the token, since the holder may have missed it.
+
+        A member that has asked to park the token does the same, because the others no longer expect it soon.
+        """
+        if self.wide and (self.hold_cancelled_after == self.my_token_seq or self.parking == 1):
             self._send_hold_cancel()
 
     def _send_hold_cancel(self) -> None:

@@ -21,6 +21,8 @@ class Settings:
     downcheck: float = 1.0
     fail_recv_const: int = 2500
     seqno_unchanged_const: int = 30
+    parks_token: bool = False
+    """Whether the token may be held as soon as no member needs it, if all members run aisexec."""
     miss_count_const: int = 5
     window_size: int = 50
     """The number of messages that the whole ring may send in one rotation."""

@@ -67,7 +67,9 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     core.token_reclaimed = False
     core.note_running()
     _notice_idleness(core, token.seq)
-    holding = _decide_hold(core, token.seq)
+    parks = core.wide and core.state is State.OPERATIONAL and core.settings.parks_token
+    parks = parks and 1 < len(core.memb) <= 255
+    holding = _decide_hold(core, token.seq) and not (parks and token.header.encapsulated)
     if core.state is State.OPERATIONAL:
         _release(core, token.aru)
     core.user.token_received()
@@ -103,6 +105,12 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     if core.aru_count > core.settings.fail_recv_const and visit.aru_addr == core.me:
         failed_to_receive(core, _members(core))
         return True
+    core.parking = parking = _count_parking(core, visit) if parks and not holding else 0
+    if parking:
+        core.token_held = parking > 1
+        core.schedule_merge_detect()
+        if parking > len(core.memb):
+            holding, parking = True, 1
     core.my_token_seq = token.token_seq
     core.passed_on = visit.seq
     core.sent_by_all = fcc
@@ -111,7 +119,7 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     if core.state is State.RECOVERY:
         retrans_flg = visit_in_recovery(core, seq=visit.seq, aru=visit.aru, retrans_flg=retrans_flg)
     onward = wire.OrfToken(
-        wire.header(wire.FrameType.ORF_TOKEN, core.me),
+        wire.header(wire.FrameType.ORF_TOKEN, core.me, parking),
         visit.seq,
         (token.token_seq + 1) & MASK,
         visit.aru,
@@ -163,6 +171,19 @@ def _decide_hold(core: Core, seq: int) -> bool:
     limit = core.settings.seqno_unchanged_const
     core.token_held = core.my_seq_unchanged > limit if core.i_am_rep else core.my_seq_unchanged >= limit
     return core.token_held and core.keeps_token(seq)
+
+
+def _count_parking(core: Core, visit: Visit) -> int:
+    """Return 0 if this member needs the token again, 1 if it asks to park it, and more if it agrees."""
+    count, is_last_sender = visit.token.header.encapsulated, core.last_sent_seq == visit.seq
+    if visit.rtr or visit.aru != visit.seq or core.send_queue or core.token_callback_wanted:
+        return 0
+    if visit.sent:
+        return int(is_last_sender and not visit.token.fcc)
+    deliverable = core.regular_q.ordered(core.my_high_delivered, visit.seq, True, core.safe_aru)
+    if not count or core.staging.staged or len(deliverable) != distance(core.my_high_delivered, visit.seq):
+        return int(is_last_sender or core.my_seq_unchanged > 1)
+    return 1 if count >= len(core.memb) and core.hold_cancels else count + 1
 
 
 def _release(core: Core, token_aru: int) -> None:

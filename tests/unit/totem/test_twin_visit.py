@@ -121,6 +121,7 @@ def run_trace(seed: int) -> list[object]:
         cancel_token_hold_on_retransmit=draw.random() < 0.5,
         accelerated_window=draw.choice((0, 0, 2, 60)),
         widest_visit=draw.choice((0, 100)),
+        parks_token=seed % 2 == 0,
     )
     loss = draw.choice((0.0, 0.01, 0.1))
     uppers = {nodeid: Upper() for nodeid in NODES}

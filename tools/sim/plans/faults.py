@@ -209,9 +209,10 @@ def _timeouts(draw: random.Random, nodes: int, seed: int, tokens: Sequence[float
         "seqno_unchanged_const": float(draw.choice((3, 3, 5, 10, 30))),
         "window_size": float(draw.choice((50, 50, 20, 300))),
         "max_messages": float(draw.choice((17, 17, 5, 60))),
-        # Separate random sources keep these two settings from affecting the other draws.
+        # Separate random sources keep these settings from affecting the other draws.
         "accelerated_window": float(random.Random(f"accelerated {seed}").choice((0, 0, 3, 60))),
         "widest_visit": float(random.Random(f"widest {seed}").choice((0, 100, 100))),
+        "parks_token": float(random.Random(f"parks {seed}").choice((0, 1, 1))),
         "net_mtu": float(draw.choice((1410, 1410, 500, 8910))),
         "fail_recv_const": float(draw.choice((2500, 2500, 2500, 50))),
         # As corosync.conf(5) advises for large rings, so that JOINs do not come in bursts.
