@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from aisexec.config.amf.protection import unprotected_services
-from aisexec.config.failover_report import ring_loss
+from aisexec.config.failover_report import ring_loss, ring_terms
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
 from aisexec.config.types.failover_time import failover_times
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.totem.ticks import drop_time
+from aisexec.totem.ticks import drop_time, tick_of
 from aisexec_ipc.votes import TieBreaker, votes_needed
 
 _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
@@ -180,18 +180,28 @@ def _numbers(derived: Iterable[Derived]) -> list[str]:
 
 
 def _consequences(config: Effective) -> list[str]:
-    totem = config.totem
-    times = failover_times(ring_loss(config))
-    recovery, vote = times.quorate, ", or the quorum device's vote" * (times.quorate > times.ring_formed)
+    totem, loss = config.totem, ring_loss(config)
+    times, slowest = failover_times(loss), failover_times(loss._replace(early_token=0.0)).quorate
+    token, key = times.detected, "early_token" if loss.early_token else "token"
+    terms = ring_terms(loss) + ", or the quorum device's vote" * (times.quorate > times.ring_formed)
     lines = [
         "Resulting behaviour with this node list:",
-        f"  detection: a failed node is detected after {times.detected:.3f} s (token)",
-        f"  recovery:  the others resume without it after {recovery:.3f} s (token + consensus{vote})",
+        f"  detection: a failed node is detected after {token:.3f} s ({key})",
+        f"  recovery:  the others resume without it after {times.quorate:.3f} s ({terms})",
+    ]
+    if loss.early_token:
+        lines.append(
+            f"             after {slowest:.3f} s if a member runs corosync or has another early_token, or if"
+            " the node fails while a ring forms"
+        )
+    if totem.lease and config.quorum.provider:
+        lines.append(f"  lease:     a node keeps its services if it is back within {totem.lease:.3f} s")
+    lines += [
         "  leaving:   a node that shuts down cleanly causes no timeout",
-        f"  watchdog:  a timeout below {recovery:.0f} s plus the watchdog's update interval resets nodes"
+        f"  watchdog:  a timeout below {slowest:.0f} s plus the watchdog's update interval resets nodes"
         " during a normal recovery",
     ]
-    if totem.early_consensus and config.quorum.provider:
+    if totem.early_consensus and config.quorum.provider and not loss.early_token:
         lines.append(
             f"  early:     with only aisexec 1.4.0 or later, recovery takes {drop_time(totem.token):.3f} s,"
             " and a longer pause removes a node; set consensus to prevent that"
@@ -205,12 +215,15 @@ def _consequences(config: Effective) -> list[str]:
         )
     if totem.token_warning:
         lines.append(
-            f"  log:       a late token is logged after {totem.token * totem.token_warning / 100:.3f} s"
-            f" ({totem.token_warning} % of token)"
+            f"  log:       a late token is logged after {token * totem.token_warning / 100:.3f} s"
+            f" ({totem.token_warning} % of {key})"
         )
         if totem.token * totem.token_warning / 100 < totem.token_retransmit:
             lines.append("             this is before its first retransmission, so expect false alarms")
-    lines.append(f"  idle:      the token rotates about every {totem.hold:.3f} s (hold)")
+    hold, cause = totem.hold, "hold"
+    if loss.early_token and tick_of(token) < hold:
+        hold, cause = tick_of(token), key
+    lines.append(f"  idle:      the token rotates about every {hold:.3f} s ({cause})")
     lines.append(
         f"  flow:      up to {totem.window_size} messages of {totem.net_mtu} bytes in a rotation,"
         f" {totem.max_messages} from one node"
@@ -225,7 +238,7 @@ def _consequences(config: Effective) -> list[str]:
             f"             the last {totem.accelerated_window} of them are sent after the token"
             " (accelerated_window)"
         )
-    if len(config.nodes) > 2:
+    if len(config.nodes) > 2 and not loss.early_token:
         by_node = next(d for d in config.derived if d.key == "token_coefficient").value
         lines.append(
             f"  growth:    each further node adds {by_node / 1000:.3f} s to detection and"

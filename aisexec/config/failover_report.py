@@ -14,6 +14,7 @@ from aisexec.config.types.agent_metadata import advised_stop_timeout
 from aisexec.config.types.cluster import Cluster, Component
 from aisexec.config.types.failover_time import RESET_FACTOR, Loss, failover_times
 from aisexec.config.types.stop_time import node_stop_stages, unit_stop_time, with_awaited
+from aisexec.totem.ticks import drop_time
 
 Describe = Callable[[str], str]
 """Returns the metadata of the OCF agent with this path. Raises ValueError if it has none."""
@@ -29,11 +30,28 @@ def ring_loss(config: Effective) -> Loss:
     """Return the loss of the node with the most votes, as far as Totem and the quorum device decide it."""
     totem, device, count = config.totem, config.quorum.device, len(config.nodes)
     loss = Loss(totem.token, totem.consensus, totem.hold, count - 1 if count else 2)
+    loss = loss._replace(lease=totem.lease or None)
+    if totem.early_token and config.quorum.provider:
+        loss = loss._replace(early_token=totem.offered_token)
     if device is None:
         return loss
     votes = [node.votes for node in config.nodes]
     is_majority = 2 * (sum(votes) - max(votes, default=0)) > sum(votes) + device.votes
     return loss._replace(device_timeout=device.timeout / 1000, needs_device=not is_majority)
+
+
+def fence_awaits_lease(root: Values, config: Effective) -> bool:
+    """Return True if a lost node has a lease for all that it holds, and `totem.lease` delays its fence."""
+    takes_over = all(root.one(name).value("two_node_takeover") == "yes" for name in ("amf", "lck"))
+    is_pair = config.quorum.two_node and len(config.nodes) == 2
+    return bool(config.totem.lease) and (takes_over or not is_pair)
+
+
+def ring_terms(loss: Loss) -> str:
+    """Return the timeouts after which the new ring forms, as a sum."""
+    if not loss.early_token:
+        return "token + consensus"
+    return f"early_token + {drop_time(loss.early_token) - loss.early_token:g} s"
 
 
 def failover_report(root: Values, config: Effective, describe: Describe) -> list[str]:
@@ -44,6 +62,7 @@ def failover_report(root: Values, config: Effective, describe: Describe) -> list
         return [*lines, "without quorum, services may run twice during a network partition"]
     if len(config.nodes) == 1:
         return ["none, because there is no other node"]
+    loss = loss._replace(fence_awaits_lease=fence_awaits_lease(root, config))
     is_pair = quorum.two_node and len(config.nodes) == 2
     needs_proof = bool(quorum.proof_needed_by) or not config.nodes
     by_time = not needs_proof or (is_pair and section.value("two_node_takeover") == "yes")
@@ -92,7 +111,7 @@ def _waits(loss: Loss) -> Iterator[str]:
         yield "the quorum device's vote"
     if loss.fence_delay:
         yield f"{loss.fence_delay:g} s of fence_delay"
-    if loss.awaits_lease:
+    if loss.awaits_lease or (loss.fence_awaits_lease and loss.fence_delay is not None):
         yield "the node's lease"
     if loss.reset_time:
         yield f"{loss.reset_time:g} s for its watchdog"

@@ -12,6 +12,7 @@ from functools import cache
 from aisexec.config.fence_keys import device_keys
 from aisexec.config.grammar import Item, Section
 from aisexec.config.kinds import dscp, milliseconds
+from aisexec.config.links import link_token
 from aisexec.config.load import Loaded
 from aisexec.config.model import Effective, System
 from aisexec.config.schema import keys as schema_keys
@@ -187,10 +188,11 @@ def _runtime_keys(config: Effective, written: dict[str, Value]) -> Iterator[Pair
         zero = key == "knet_pmtud_interval" and value == u32(0)
         yield f"runtime.config.totem.{key}", default if zero else value
     links = (0,) if config.network.knet is None else [link.number for link in config.network.knet.links]
+    token = link_token(numbers["token"], numbers["early_token"], len(links))
     for link in (f"totem.interface.{number}" for number in links):
         pongs = _number(written, f"{link}.knet_pong_count") or KNET_PONG_COUNT
-        timeout = _number(written, f"{link}.knet_ping_timeout") or numbers["token"] // pongs
-        interval = _number(written, f"{link}.knet_ping_interval") or numbers["token"] // (2 * pongs)
+        timeout = _number(written, f"{link}.knet_ping_timeout") or token // pongs
+        interval = _number(written, f"{link}.knet_ping_interval") or token // (2 * pongs)
         yield f"runtime.config.{link}.knet_ping_timeout", u32(timeout)
         yield f"runtime.config.{link}.knet_ping_interval", u32(interval)
     for each in () if config.network.knet is None else config.network.knet.links:

@@ -81,9 +81,10 @@ def derive_knet(
     """Return the settings of the knet transport for the local node."""
     totem = root.one("totem")
     _check_addresses(local, machine, problems)
+    token = link_token(timing["token"], timing["early_token"], len(local.addresses))
     return KnetSettings(
         nodeid=local.nodeid,
-        links=tuple(_link(root, number, nodes, timing["token"]) for number in sorted(local.addresses)),
+        links=tuple(_link(root, number, nodes, token) for number in sorted(local.addresses)),
         mode=cast(Literal["passive", "active", "rr"], totem.value("link_mode")),
         crypto=crypto,
         compression=_compression(totem, machine, problems),
@@ -93,6 +94,11 @@ def derive_knet(
         dscp=totem.value("ip_dscp"),
         small_buffers=root.one("system").value("allow_knet_handle_fallback") == "yes",
     )
+
+
+def link_token(token: int, early_token: int, links: int) -> int:
+    """Return the timeout from which the ping timers follow. Traffic must change links before it expires."""
+    return min(token, early_token) if early_token and links > 1 else token
 
 
 def _link(root: Values, number: int, nodes: list[ResolvedNode], token: int) -> LinkSettings:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final, NamedTuple
 
-from aisexec.config.failover_report import ring_loss
+from aisexec.config.failover_report import fence_awaits_lease, ring_loss, ring_terms
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values
@@ -47,13 +47,15 @@ class PatroniTimeouts(NamedTuple):
 def longest_pause(root: Values, config: Effective) -> Pause | None:
     """Return the pause after the loss of one node, or None if the store waits for that node."""
     quorum, loss = config.quorum, ring_loss(config)._replace(awaits_lease=False)
-    allowed, terms, saved = RESUME_TIME, "token + consensus", 0.0
+    allowed, terms, saved = RESUME_TIME, ring_terms(loss), 0.0
     if quorum.device is not None:
         allowed += VOTE_TIME
         terms = f"the longer of {terms} and {QNETD_WAIT:g} x device timeout + {VOTE_TIME:g} s for the vote"
     if quorum.proof_needed_by:
         if not fence_topology(root)[0].is_configured:
             return None
+        if fence_awaits_lease(root, config):
+            loss, terms = loss._replace(fence_delay=0.0, fence_awaits_lease=True), "the lease"
         if quorum.two_node and len(config.nodes) == 2:
             delay = root.one("amf").value("fence_delay") / 1000
             loss = loss._replace(fence_delay=delay)

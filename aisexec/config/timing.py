@@ -22,6 +22,7 @@ from aisexec.config.types.lease_length import lease_length
 from aisexec.net.rdma.limits import DATAGRAM_DEFAULT, DATAGRAM_MAX
 from aisexec.net.rdma.wire import HEADER_SIZE as RDMA_HEADER
 from aisexec.totem.settings import Settings
+from aisexec.totem.ticks import EARLY_TOKEN_MIN
 
 MINIMUM = 30
 """The minimum timeout in milliseconds: three ticks of a kernel with HZ=100."""
@@ -60,9 +61,6 @@ EARLY_CONSENSUS_TOKEN = 3000
 and the consensus timeout is what lets the cluster survive a pause of a few seconds. With
 `early_token`, the operator asks for it in a cluster of any size.
 """
-
-EARLY_TOKEN_MIN = 500
-"""The least `early_token`. The failure detector's ticks have a minimum, and its rules need ten of them."""
 
 
 class PacketSizes(NamedTuple):

@@ -149,6 +149,10 @@ class ServiceContext:
         return self._executive.totem.is_up_to_date
 
     @property
+    def early_token(self) -> float:
+        return self._executive.totem.early_token
+
+    @property
     def quorate(self) -> bool:
         return self._executive.quorate
 

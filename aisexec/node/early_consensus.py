@@ -63,14 +63,15 @@ class Offers:
         totem, ledger = self._totem, self._ledger
         if ledger is None or ledger.decision.is_deciding:
             return
-        settings = totem.core.settings
+        settings = totem.core.configured
         is_offered = settings.early_consensus and ledger.members == set(totem.members)
-        token_ms = round(settings.token * 1000) if is_offered else 0
+        token_ms = round(settings.offered_token * 1000) if is_offered else 0
         if token_ms != self._sent_ms:
             self._send(token_ms)
         if self._links is not None:
             # At the usual ping rate, an outage would outlast the token timeout even if the network's did not.
-            self._links.retry_unreachable(INTERVAL_TICKS * tick_of(settings.token) if is_offered else None)
+            interval = INTERVAL_TICKS * tick_of(settings.offered_token)
+            self._links.retry_unreachable(interval if is_offered else None)
         is_same = (self._delivered_ms.get(nodeid) == token_ms for nodeid in totem.members)
         totem.use_early_consensus(is_offered and all(is_same))
 

@@ -107,7 +107,7 @@ def stop_awaiting(core: Core, off: Set[int]) -> None:
     `Totem.is_up_to_date` relies on that on a node that is wrongly reported off.
     """
     awaited = awaited_nodes(core)
-    if awaited and awaited <= off and core.now - core.ring_ended_at >= core.settings.token:
+    if awaited and awaited <= off and core.now - core.ring_ended_at >= core.configured.token:
         for nodeid in sorted(awaited):
             core.change_report.on_powered_off(nodeid)
             add_failed(core, nodeid)

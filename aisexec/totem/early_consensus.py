@@ -21,17 +21,12 @@ CHECKS_PER_TICK: Final = 4
 
 def start(core: Core) -> None:
     """Start the failure detector for the installed ring, unless it is running or the ring has ended."""
-    if core.detector is None and core.state is State.OPERATIONAL and core.settings.early_consensus:
-        core.detector = FailureDetector(core.me, core.ring_id, core.memb, core.settings.token, core.now)
-        shorten_hold(core)
+    configured = core.configured
+    if core.detector is None and core.state is State.OPERATIONAL and configured.early_consensus:
+        core.detector = FailureDetector(core.me, core.ring_id, core.memb, configured.offered_token, core.now)
+        choose_timing(core)
         if len(core.memb) > 1:
             _arm(core, core.detector.alive_due_at)
-
-
-def shorten_hold(core: Core) -> None:
-    """Hold the token of an idle ring for one tick at most, so that a held token is not overdue."""
-    if core.detector is not None:
-        _set_hold(core, min(core.configured_hold, core.detector.tick))
 
 
 def stop(core: Core) -> None:
@@ -39,13 +34,26 @@ def stop(core: Core) -> None:
     if core.detector is not None:
         core.detector = None
         core.timers.stop(Timer.ALIVE)
-        _set_hold(core, core.configured_hold)
+        choose_timing(core)
 
 
-def _set_hold(core: Core, seconds: float) -> None:
+def choose_timing(core: Core) -> None:
+    """Derive the settings in force from the configured ones, and restart the timers that depend on them."""
+    old, new, detector = core.settings, core.configured, core.detector
+    if detector is not None:
+        hold = min(new.hold, detector.tick)  # so that a held token is not overdue
+        retransmit = new.token_retransmit * (detector.token / new.token)
+        new = replace(new, token=detector.token, token_retransmit=retransmit, hold=hold)
     last_sent_seq = core.last_sent_seq  # new settings reset it, but it decides which member holds the token
-    core.settings = replace(core.settings, hold=seconds)
+    core.settings = new
     core.last_sent_seq = last_sent_seq
+    if new.token == old.token:
+        return
+    if core.timers.running(Timer.PAUSE) and core.now - core.last_pause_check <= old.token / 2:
+        core.restart_pause_check()  # the old check interval must not count as a pause
+    if core.state is State.OPERATIONAL and core.timers.running(Timer.TOKEN):
+        core.timers.stop(Timer.TOKEN_WARNING)
+        core.arm_token()
 
 
 def _arm(core: Core, due: float) -> None:

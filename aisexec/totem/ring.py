@@ -72,6 +72,7 @@ class Ring:
     def __init__(self, settings: Settings, nodeid: int, ring_seq: int, user: RingUser) -> None:
         self.core = core = Core(settings, nodeid, ring_seq, user)
         core.visit, core.on_frame = token_arrived, self._on_frame
+        core.configured = settings
         core.take_own_frames = self._handle_own_frames
         self.next_timer: Callable[[], float | None] = self.core.timers.next
         """Return when handle_timer() must next be called, on the same clock as `now`."""
@@ -93,18 +94,12 @@ class Ring:
         """
         core = self.core
         core.now = now
-        old = core.settings
+        old = core.configured
         new = replace(settings, net_mtu=old.net_mtu, own_mtu=old.own_mtu)
-        core.settings = core.connectivity.settings = new
-        core.configured_hold = new.hold
-        if new.token != old.token or not new.early_consensus:
+        core.configured = core.connectivity.settings = new
+        if new.offered_token != old.offered_token or not new.early_consensus:
             early_consensus.stop(core)
-        early_consensus.shorten_hold(core)
-        if core.timers.running(Timer.PAUSE) and now - core.last_pause_check <= old.token / 2:
-            core.restart_pause_check()  # the old check interval must not count as a pause
-        if core.state is State.OPERATIONAL and core.timers.running(Timer.TOKEN) and new.token != old.token:
-            core.timers.stop(Timer.TOKEN_WARNING)
-            core.arm_token()
+        early_consensus.choose_timing(core)
 
     def wake(self) -> None:
         """Request a held token, because a message is being queued."""

@@ -165,6 +165,12 @@ class Totem:
         )
 
     @property
+    def early_token(self) -> float:
+        """The configured `early_token` while all members have agreed to it, and otherwise 0."""
+        detector = self.core.detector
+        return detector.token if detector is not None and self.core.configured.early_token else 0.0
+
+    @property
     def mtu(self) -> int:
         """The maximum payload of a frame in bytes."""
         return self.core.settings.net_mtu

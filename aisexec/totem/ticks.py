@@ -8,6 +8,9 @@ TICKS_PER_TOKEN: Final = 100
 TICK_MIN: Final = 0.05
 """The detector counts in ticks: a hundredth of the token timeout, but at least this many seconds."""
 
+EARLY_TOKEN_MIN: Final = 500
+"""The least `early_token` in milliseconds. The detector's rules need ten ticks."""
+
 INTERVAL_TICKS: Final = 2
 """The token is overdue after this many ticks, and ALIVE is repeated as often. An idle ring holds it for one.
 """

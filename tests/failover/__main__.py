@@ -4,7 +4,7 @@
     python -m tests.failover replicas [ROW...]            the same for PostgreSQL with a replica
     python -m tests.failover database --count 100         repeated failovers of a database
     python -m tests.failover beside-keepalived            a virtual IP on three nodes with the fast profile
-    python -m tests.failover under-load                   the fast profile for 30 minutes of full CPU load
+    python -m tests.failover under-load                   30 minutes of full CPU load with short timeouts
 
 It needs root and Debian's corosync, pacemaker and resource-agents, and postgresql or keepalived where used.
 """
@@ -26,7 +26,7 @@ from tests.failover.pair import RECOVERY_TIMEOUT, Ours, Pacemakers, Pair
 from tests.failover.replicas import ROWS as OF_REPLICAS
 from tests.failover.replicas import OurReplicas, PacemakerReplicas
 from tests.failover.rows import ROWS, Row
-from tests.failover.trio import KeepalivedTrio, OurTrio
+from tests.failover.trio import PROFILES, KeepalivedTrio, OurTrio
 
 PLACE = Path("/tmp/aisexec-failover")
 """The working directory, which the user postgres must be able to access."""
@@ -88,13 +88,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     database.add_argument("--seconds", type=float, default=float("inf"), help="stop after this time")
     commands.add_parser("beside-keepalived").add_argument("--rounds", type=int, default=5)
     load = commands.add_parser("under-load")
+    load.add_argument("--profile", choices=PROFILES, default="init", help="the timeouts (default: init)")
     load.add_argument("--seconds", type=float, default=1800.0, help="the duration (default: 1800)")
     load.add_argument("--nice", type=int, default=0, help="the nice value of the load (default: 0)")
     arguments = parser.parse_args(argv)
     if reason := missing("pacemaker", "sa"):
         parser.error(reason)
     if arguments.command == "under-load":
-        return run_under_load(emptied(PLACE.with_suffix(".load")), arguments.seconds, arguments.nice)
+        place = emptied(PLACE.with_suffix(".load"))
+        return run_under_load(place, PROFILES[arguments.profile], arguments.seconds, arguments.nice)
     if arguments.command == "beside-keepalived":
         if shutil.which("keepalived") is None:
             parser.error("needs packages: keepalived")

@@ -1,4 +1,4 @@
-"""Runs the fast profile under full CPU load, and counts the failovers that no fault has caused."""
+"""Runs a profile of timeouts under full CPU load, and counts the failovers that no fault has caused."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def _symptoms(trio: Trio) -> dict[str, int]:
     return {name: text.count(line) for name, line in SYMPTOMS.items()}
 
 
-def run_under_load(directory: Path, seconds: float, nice: int) -> int:
+def run_under_load(directory: Path, totem: dict[str, object], seconds: float, nice: int) -> int:
     """Keep all CPUs busy for this long, and print what happened. Return 1 if the address was given up."""
-    with OurTrio.running(directory) as trio, ExitStack() as undo:
+    with OurTrio.running(directory, totem) as trio, ExitStack() as undo:
         for _ in os.sched_getaffinity(0):
             # The program ends by itself, so that it cannot outlive a run that is killed.
             spin = f"import signal\nsignal.alarm({round(seconds + 2 * SAMPLE)})\nwhile True: pass"

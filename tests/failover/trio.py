@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+from aisexec_tools.aisctl.init import TIMING
 from tests.drop_in.cluster import ClusterNode, DropInCluster
 from tests.failover.pair import PORT, RECOVERY_TIMEOUT, START, VIRTUAL, WEB
 from tests.harness.answers import Observer, longest_outage
@@ -20,6 +21,9 @@ from tests.harness.wait import wait_until
 
 FAST_PROFILE: dict[str, object] = {"token": 400, "token_coefficient": 0}
 """The totem keys of the fast profile in docs/operating/tuning.md."""
+
+PROFILES: dict[str, dict[str, object]] = {"init": dict(TIMING), "fast": FAST_PROFILE}
+"""The totem keys that `aisctl init` writes for three nodes, and those of the fast profile."""
 
 STEADY = 5.0
 """The seconds for which one node must have answered before a fault. keepalived's elections are shorter."""

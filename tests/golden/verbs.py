@@ -96,7 +96,7 @@ def changed(settings: Settings, given: Mapping[str, str]) -> Settings:
 def reconfigure(world: World, words: list[str]) -> None:
     plain, given = options(words)
     for node in [world.node(int(word)) for word in plain] or list(world.nodes.values()):
-        node.totem.reconfigure(changed(node.core.settings, given), world.now)
+        node.totem.reconfigure(changed(node.core.configured, given), world.now)
         node.flush()
 
 

@@ -14,6 +14,7 @@ from tests.conftest import variant
 pytestmark = pytest.mark.tier("ci")
 
 TOKEN, CONSENSUS = 5.0, 6.0
+EARLY_TOKEN = 0.7
 FAULT = 24.0
 """The time of each test's fault. The checkers of early consensus regard the start as forgotten by then."""
 EARLY = (TOKEN, (TOKEN + CONSENSUS) / 2)
@@ -21,14 +22,15 @@ LATE = (TOKEN + CONSENSUS - 1, TOKEN + CONSENSUS + 0.5)
 """The ranges of seconds from a fault to the next ring, with early consensus and without."""
 
 
-def plan_of(*steps, nodes=5, network="", quorum="provider=1", setup=""):
+def plan_of(*steps, nodes=5, network="", quorum="provider=1", setup="", early=0.0):
     ids = range(1, nodes + 1)
+    timeouts = f"token={TOKEN} consensus={CONSENSUS} token_retransmit=1.19 hold=0.94"
     return parse(f"""
         seed 1
         nodes {" ".join(map(str, ids))}
         network latency=0.0002 {network}
         quorum {quorum}
-        timeouts token={TOKEN} consensus={CONSENSUS} token_retransmit=1.19 hold=0.94 early_consensus=1
+        timeouts {timeouts} early_consensus=1 early_token={early}
         heal {FAULT + 3 * TOKEN}
         {setup}
     """ + "\n".join([*(f"0 start {n}" for n in ids), *(f"{FAULT + at} {step}" for at, step in steps)]))
@@ -116,9 +118,34 @@ def test_one_way_link_costs_one_token_timeout_and_one_probe_round(network):
     assert len(found[1]) == 1
 
 
-@pytest.mark.parametrize("setup", ["0 corosync 3", "0 token 3 1.01"])
-def test_ring_with_other_software_or_timeouts_waits_for_consensus(setup):
-    assert_ring(checked(plan_of((0, "crash 1"), nodes=3, setup=setup)), (2, 3), LATE)
+@pytest.mark.parametrize(
+    ("setup", "early"), [("0 corosync 3", 0), ("0 token 3 1.01", 0), ("0 corosync 3", EARLY_TOKEN)]
+)
+def test_ring_with_other_software_or_timeouts_waits_for_consensus(setup, early):
+    assert_ring(checked(plan_of((0, "crash 1"), nodes=3, setup=setup, early=early)), (2, 3), LATE)
+
+
+@pytest.mark.parametrize("network", ["", variant("knet=1")])
+@pytest.mark.parametrize("fault", ["partition 1/2,3 4", variant("crash 1"), variant("pause 1 4")])
+def test_early_token_drops_a_silent_node_in_about_a_second(fault, network):
+    found = checked(plan_of((0, fault), nodes=3, network=network, early=EARLY_TOKEN))
+    assert_ring(found, (2, 3), (EARLY_TOKEN, 1.2))
+    if fault != "crash 1":
+        seconds, members = found[1][-1]
+        assert (members, 4 < seconds < 5) == ((1, 2, 3), True)
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("seconds", [0.72, 0.78, 0.83, 0.9])
+def test_node_that_returns_while_it_is_dropped_costs_no_consensus_timeout(seconds):
+    found = checked(plan_of((0, f"partition 1,2/3 {seconds}"), nodes=3, early=EARLY_TOKEN))
+    assert all(some[-1][1] == (1, 2, 3) and some[-1][0] < 3 * EARLY_TOKEN for some in found.values())
+
+
+@pytest.mark.tier("all")
+def test_failing_links_remove_no_node_with_an_early_token():
+    found = checked(plan_of(nodes=3, network="knet=1", early=EARLY_TOKEN))
+    assert {members for some in found.values() for _, members in some} <= {(1, 2, 3)}
 
 
 @pytest.mark.tier("test")

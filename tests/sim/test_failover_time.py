@@ -21,6 +21,7 @@ pytestmark = pytest.mark.tier("ci")
 
 DEVICE = "quorum provider=1 device=1 qnetd=1"
 FENCE = "keys amf.fence=/bin/power-off"
+EARLY = "timeouts token=2.5 consensus=3 early_consensus=1 early_token=0.7 lease=6.5 seqno_unchanged_const=3"
 CLUSTERS = {
     "three": (3, ""),
     "two_node-fence": (2, f"quorum provider=1 two_node=1\n{FENCE}"),
@@ -32,12 +33,19 @@ CLUSTERS = {
     "device-not-needed": (4, DEVICE),
     "two_node_takeover": (2, "quorum provider=1 two_node=1 takeover=1"),
     "no-provider": (3, "quorum provider=0"),
+    "early": (3, EARLY),
+    "early-fence": (3, f"{EARLY}\n{FENCE}"),
+    "early-fence-no-lease": (3, f"{EARLY.replace('lease=6.5', '')}\n{FENCE}"),
+    "early-device-fence": (2, f"{EARLY}\n{DEVICE}\n{FENCE}"),
+    "early-two_node-fence": (2, f"{EARLY}\nquorum provider=1 two_node=1\n{FENCE}"),
 }
 """The number of nodes, and the lines of the plan. Service `db` has a stop timeout, for which `one` waits."""
 
 
 def plan(cluster: str, fault: str, at: float = 5.0) -> str:
     count, lines = CLUSTERS[cluster]
+    if "early_token" in lines:
+        at += 7  # the checker lets a cluster settle for several token timeouts
     nodes = " ".join(map(str, range(1, count + 1)))
     head = f"seed 1\nnodes {nodes}\nnetwork latency=0.001\ntimeouts seqno_unchanged_const=3\nheal 24\n{lines}"
     starts = "".join(f"0 start {nodeid}\n" for nodeid in nodes.split())
@@ -109,6 +117,7 @@ def test_slow_quorum_device_delays_the_takeover(monkeypatch: pytest.MonkeyPatch)
         ("three-fence", {"token": 0.0, "consensus": 0.0}),
         ("two_node-fence", {"fence_delay": 0.0}),
         ("storage-fence", {"awaits_lease": False}),
+        ("early-fence", {"fence_awaits_lease": False}),
     ],
 )
 def test_checker_misses_no_part(cluster: str, left_out: dict, monkeypatch: pytest.MonkeyPatch) -> None:

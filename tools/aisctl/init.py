@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import textwrap
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -14,6 +15,7 @@ from aisexec.config.load import load
 from aisexec.config.machine import this_machine
 from aisexec.config.model import Effective
 from aisexec.config.paths import config_path
+from aisexec.config.types.failover_time import Loss, failover_times
 from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.host import config_files
 from aisexec.keygen import DEFAULT_SIZE
@@ -45,6 +47,31 @@ and hold the virtual IPs. That destroys data on shared storage; add fencing befo
 
 WAIT_FOR_ALL: Final = "After both nodes were down, the first one to start waits for the other."
 
+TIMING: Final = {"early_token": 700, "lease": 6500, "token": 2500, "token_coefficient": 0}
+"""The totem keys for three or more nodes. `token` is the longest with which a ring forms within the lease."""
+
+LEASE_WITH_DEVICE: Final = 7500
+"""corosync-qnetd waits 6 s for a lost node before it votes, and the other nodes' leases must outlast that."""
+
+
+def timing(nodes: int, *, has_device: bool) -> dict[str, int]:
+    """Return the totem keys that set the timeouts. Two nodes gain nothing from an early ring."""
+    if nodes < 3:
+        return {}
+    return TIMING | {"lease": LEASE_WITH_DEVICE} if has_device else TIMING
+
+
+def timing_note(keys: Mapping[str, int]) -> str:
+    """Return what these keys mean, in lines of text."""
+    silence = failover_times(Loss(0.0, 0.0, early_token=keys["early_token"] / 1000)).ring_formed
+    lease = keys["lease"] / 1000
+    text = (
+        f"The cluster continues without a node that is silent for {silence:g} s. That node keeps its services"
+        f" and locks if it is back within its lease of {lease:g} s. Pacemaker would fence it at once: for"
+        f" Pacemaker, remove these keys from section totem: {', '.join(keys)}."
+    )
+    return textwrap.fill(text, 100)
+
 
 def configuration(name: str, nodes: Sequence[NewNode], *, takeover: bool, device: str | None) -> str:
     """Return the text of corosync.conf."""
@@ -59,10 +86,14 @@ def configuration(name: str, nodes: Sequence[NewNode], *, takeover: bool, device
         "    # All traffic is encrypted and authenticated with the key in the file authkey.",
         "    crypto_cipher: aes256",
         "    crypto_hash: sha256",
-        "}",
-        "",
-        "nodelist {",
     ]
+    if keys := timing(len(nodes), has_device=device is not None):
+        lines += [
+            "    # The cluster continues without a silent node soon after early_token. The node keeps its",
+            "    # services and locks until its lease ends. For Pacemaker, remove these four keys.",
+            *(f"    {key}: {value}" for key, value in keys.items()),
+        ]
+    lines += ["}", "", "nodelist {"]
     for nodeid, node in enumerate(nodes, start=1):
         links = [f"        ring{link}_addr: {address}" for link, address in enumerate(node.addresses)]
         lines += ["    node {", f"        nodeid: {nodeid}", f"        name: {node.name}", *links, "    }"]
@@ -149,7 +180,8 @@ def init(
     start = START + (" corosync-qdevice" if device else "")
     steps.append((f"Open UDP {ports} between the nodes, and run this on each:", [start]))
     steps.append(("Describe your services in a file, and apply it:", ["aisctl config apply amf.conf"]))
-    notes = []
+    keys = timing(len(nodes), has_device=device is not None)
+    notes = [timing_note(keys)] if keys else []
     if len(nodes) == 2 and device is None:
         notes = [TAKEOVER if takeover else TWO_NODES, WAIT_FOR_ALL]
     written = f"and a new key, {key_path}" if key is not None else f"and kept the existing key, {key_path}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.config.types.lease_length import lease_length, takeover_time
+from aisexec.totem.ticks import drop_time, tick_of
 
 QNETD_WAIT: Final = 1.2
 """corosync-qnetd waits for a silent node for this multiple of the quorum device's timeout.
@@ -47,6 +48,10 @@ class Loss(NamedTuple):
     """The stop timeouts that the service has to wait for."""
     reset_time: float = 0.0
     """The time by which the node's watchdog has reset it. Unless it is 0, it replaces `stop_time`."""
+    early_token: float = 0.0
+    """The shorter token timeout to which all members have agreed, or 0."""
+    fence_awaits_lease: bool = False
+    """True if the lost node may return within a separate lease, and is not fenced before."""
 
 
 class FailoverTimes(NamedTuple):
@@ -65,15 +70,18 @@ class FailoverTimes(NamedTuple):
 
 def failover_times(loss: Loss) -> FailoverTimes:
     """Return the stages of a failover after one node of a settled cluster has stopped responding."""
-    ring_formed = loss.token + loss.consensus
+    detected, ring_formed, hold = loss.token, loss.token + loss.consensus, loss.hold
+    if loss.early_token:
+        detected, ring_formed = loss.early_token, drop_time(loss.early_token)
+        hold = min(hold, tick_of(loss.early_token))
     released = quorate = max(ring_formed, QNETD_WAIT * loss.device_timeout)
+    lease = lease_length(loss.token, loss.consensus) if loss.lease is None else loss.lease
+    # Rule RELEASE: the lost node may have renewed its lease until the device voted for the new ring.
+    begin = quorate if loss.needs_device else 0.0
     if loss.fence_delay is not None:
-        released += loss.fence_delay
+        released = max(released, begin + lease if loss.fence_awaits_lease else 0.0) + loss.fence_delay
     if loss.awaits_lease:
-        lease = lease_length(loss.token, loss.consensus) if loss.lease is None else loss.lease
-        # Rule RELEASE: the lost node may have renewed its lease until the device voted for the new ring.
-        begin = quorate if loss.needs_device else 0.0
         released = max(released, begin + takeover_time(lease) + (loss.reset_time or loss.stop_time))
     # One survivor of an idle ring may hold the token through the failure, and then pass it to another.
-    last_token = loss.hold if loss.survivors > 1 else 0.0
-    return FailoverTimes(loss.token, ring_formed, quorate, released, last_token + released + MESSAGE_TIME)
+    last_token = hold if loss.survivors > 1 else 0.0
+    return FailoverTimes(detected, ring_formed, quorate, released, last_token + released + MESSAGE_TIME)

@@ -117,6 +117,10 @@ class Context(Protocol):
         """True if this node has delivered every safe message that another member may have delivered."""
 
     @property
+    def early_token(self) -> float:
+        """The seconds of `totem.early_token` while all members have agreed to it, and otherwise 0."""
+
+    @property
     def quorate(self) -> bool:
         """True if the quorum provider reports quorum. It is False without a provider."""
 

@@ -213,7 +213,13 @@ class Explanations:
         loss = Loss(token, consensus, hold, len(survivors), awaits_lease=False)
         if not context.options.votequorum:
             return loss
-        loss = loss._replace(device_timeout=max(one.device_ms for one in charters.each) / 1000)
+        loss = loss._replace(
+            device_timeout=max(one.device_ms for one in charters.each) / 1000,
+            needs_device=not charters.is_majority(survivors, with_device=False),
+            lease=charters.awaited_lease,
+            early_token=context.early_token,
+            fence_awaits_lease=self._fences.waits_for_lease(nodeid),
+        )
         absence = self._if_lost(nodeid)
         if Use.SERVICES in absence.needs_proof:
             loss = loss._replace(fence_delay=self._fences.race_delay(target, nodeid))
@@ -224,9 +230,7 @@ class Explanations:
         seconds = inf if stop_time is None else stop_time
         stopped_at = Decision(absences={nodeid: absence}).stopped_at(nodeid, seconds, digest)
         return loss._replace(
-            needs_device=not charters.is_majority(survivors, with_device=False),
             awaits_lease=True,
-            lease=charters.awaited_lease,
             stop_time=stopped_at - absence.wait.until,
             reset_time=absence.wait.times.reset_ms / 1000,
         )

@@ -33,6 +33,19 @@ from tests.unit.config.support import (
 )
 
 
+@pytest.mark.parametrize(
+    ("totem", "message"),
+    [
+        ("early_token: 499", "may not be less than 500 ms"),
+        ("early_token: 3001", "is more than token (3000 ms)"),
+        ("lease: 7599", "totem.lease is raised to 7600 ms"),
+    ],
+)
+def test_early_token_and_lease_must_fit_the_token_timeout(tmp_path: Path, totem: str, message: str) -> None:
+    (found,) = messages(configure(tmp_path, f"transport: udpu\n{totem}"))
+    assert message in found
+
+
 def test_defaults_of_two_nodes(tmp_path: Path) -> None:
     config = derived(configure(tmp_path))
     totem = config.totem

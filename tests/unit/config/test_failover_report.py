@@ -6,10 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.explain import explain
 from aisexec.config.failover_report import TIMES_MAX, failover_report, ring_loss
+from aisexec.config.load import Loaded, load
+from aisexec.config.store_pause import FENCE_TIME, RESUME_TIME, longest_pause
 from aisexec.config.types.failover_time import failover_times
 from aisexec.main import main
 from aisexec.totem.ticks import drop_time
+from aisexec_tools.aisctl.init import TIMING
 from aisexec_tools.importing import command
 from tests.harness.pages import ROOT
 from tests.unit.config.support import configure, derived, nodelist
@@ -114,6 +118,26 @@ def test_import_names_the_wait_and_its_length(nodes, rest, describe, time, last_
     assert line.endswith(last_wait)
 
 
+def initialised(tmp_path: Path, count: int = 3, settings: str = "", rest: str = "") -> Loaded:
+    """Load a cluster with the timeouts of `aisctl init`."""
+    (tmp_path / "amf.conf").write_text(WEB)
+    path = Path(cluster(tmp_path, count, settings, rest).path)
+    keys = "".join(f"{key}: {value}\n" for key, value in TIMING.items())
+    path.write_text(path.read_text().replace("totem {\n", f"totem {{\n{keys}", 1))
+    return load(str(path))
+
+
+def test_predictions_follow_early_token_and_lease(tmp_path: Path) -> None:
+    loaded = initialised(tmp_path)
+    config = derived(loaded)
+    assert config.totem.early_consensus
+    assert "resume without it after 0.900 s (early_token + 0.2 s)" in explain(config)
+    assert "after 5.500 s if a member runs corosync" in explain(config)
+    assert longest_pause(loaded.values, config)[:2] == (1.9, "early_token + 0.2 s + 1 s to resume")
+    loaded = initialised(tmp_path, settings="last_man_standing: 1", rest=FENCE)
+    assert longest_pause(loaded.values, derived(loaded)).seconds == 6.5 + FENCE_TIME + RESUME_TIME
+
+
 def test_table_of_the_manual_has_the_predicted_times(tmp_path: Path) -> None:
     page = (ROOT / "docs/operating/tuning.md").read_text().partition("\n| Stage |")[2].partition("\n\n")[0]
     rows = [[cell.strip() for cell in line.split("|")[3:-1]] for line in page.splitlines()[2:]]
@@ -121,7 +145,14 @@ def test_table_of_the_manual_has_the_predicted_times(tmp_path: Path) -> None:
     def explained(nodes: int, settings: str, rest: str = "") -> str:
         return report(tmp_path, nodes, settings, rest)[0].partition("at most ")[2].partition(" s")[0] + " s"
 
-    for count, column in zip((2, 3, 16, 32), zip(*rows, strict=True), strict=True):
+    new, *columns = zip(*rows, strict=True)
+    times = failover_times(ring_loss(derived(initialised(tmp_path))))
+    ring = (f"{times.detected:.1f} s", "", f"{times.ring_formed:.1f} s")
+    reports = (failover_report(one.values, derived(one), installed)[0] for one in (
+        initialised(tmp_path, rest=rest) for rest in (FENCE, "")
+    ))  # fmt: skip
+    assert new == (*ring, *(line.partition("at most ")[2][:5] for line in reports), "")
+    for count, column in zip((2, 3, 16, 32), columns, strict=True):
         config, is_pair = derived(cluster(tmp_path, count, "")), count == 2
         times, settings = failover_times(ring_loss(config)), "two_node: 1" * is_pair
         assert column == (

@@ -36,6 +36,12 @@ def test_links_have_the_corosync_defaults(tmp_path: Path) -> None:
     assert knet(tmp_path).crypto is None
 
 
+def test_only_redundant_links_are_pinged_at_the_pace_of_early_token(tmp_path: Path) -> None:
+    assert {link.ping_timeout for link in knet(tmp_path, "early_token: 700").links} == {0.35}
+    one_link = nodelist("nodeid:1 ring0_addr:192.0.2.1", "nodeid:2 ring0_addr:192.0.2.2")
+    assert knet(tmp_path, "early_token: 700", one_link).links[0].ping_timeout == 1.5
+
+
 def test_interface_sections_configure_links(tmp_path: Path) -> None:
     totem = (
         "link_mode: rr\nsecauth: on\ncrypto_hash: sha512\ninterface {\nlinknumber: 1\nmcastport: 5555\n"

@@ -55,6 +55,7 @@ class StageContext:
         self.away_since: float | None = None
         """The time since which this node has been cut off from the others, or None."""
         self.is_up_to_date = True
+        self.early_token = 0.0
         self.others_are_stopping_processes = False
         self.mtu = 1410
         self.link_up = True

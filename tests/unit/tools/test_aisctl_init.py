@@ -77,6 +77,18 @@ def test_choices_for_two_nodes_are_valid_and_explained(folder, capsys, monkeypat
     assert f"scp -p {folder}/corosync.conf {folder}/authkey 'root@[2001:db8::2]:{folder}/'" in printed
 
 
+@pytest.mark.parametrize(
+    ("count", "options", "lease"), [(2, [], ""), (3, [], "6.5"), (4, ["--quorum-device", "witness"], "7.5")]
+)
+def test_three_or_more_nodes_get_the_short_timeout(folder, capsys, monkeypatch, count, options, lease):
+    monkeypatch.setattr("os.uname", lambda: type("Host", (), {"nodename": "n1"}))
+    assert main(["init", *(f"n{n}=2001:db8::{n}" for n in range(1, count + 1)), *options]) == 0
+    printed = capsys.readouterr()
+    assert ("early_token: 700" in (folder / "corosync.conf").read_text()) == bool(lease)
+    assert (f"lease of {lease} s. Pacemaker" in " ".join(printed.out.split())) == bool(lease)
+    assert "totem." not in printed.err
+
+
 def test_check_without_a_daemon_says_so_and_a_missing_program_is_an_error(folder, capsys, monkeypatch):
     def no_daemon(retry_for):
         raise errors.LibraryError("no daemon")

@@ -17,6 +17,12 @@ def common_token(history: History) -> float:
     return tokens.pop() if history.early_consensus and len(tokens) == 1 and not history.corrupted else 0.0
 
 
+def offered_token(history: History, token: float) -> float:
+    """Return the token timeout that applies while early consensus is on, given the configured one."""
+    key = history.keys.get("runtime.config.totem.early_token")
+    return min(token, key.number / 1000) if key is not None and key.number else token
+
+
 def network_faults(history: History, since: float, until: float) -> list[NetworkFault]:
     """Return the faults that affect a period. All but partitions count for ever, as they start probe rounds.
     """

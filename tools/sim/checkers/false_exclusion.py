@@ -8,6 +8,7 @@ from aisexec_tools.sim.checkers.calm import (
     has_start,
     longest_pause,
     network_faults,
+    offered_token,
 )
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import Ended, History, Incarnation, Regular, Started, Violation
@@ -19,6 +20,7 @@ def check(history: History) -> None:
     token = common_token(history)
     if not token:
         return
+    settling, token = SETTLING_TIMEOUTS * token, offered_token(history, token)
     up: set[int] = set()
     members: dict[Incarnation, tuple[int, ...]] = {}
     for record in history.records:
@@ -29,7 +31,7 @@ def check(history: History) -> None:
         elif isinstance(record, Regular):
             running = up.intersection(members.get(record.incarnation, ())).difference(record.members)
             members[record.incarnation] = record.members
-            if running and _is_calm(history, record.at - SETTLING_TIMEOUTS * token, record.at, token):
+            if running and _is_calm(history, record.at - settling, record.at, token):
                 raise Violation(
                     PROPERTY,
                     f"{name(record.incarnation)} forms ring {record.ring} without {sorted(running)}, although"

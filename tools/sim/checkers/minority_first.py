@@ -13,6 +13,7 @@ from aisexec_tools.sim.checkers.calm import (
     has_start,
     longest_pause,
     network_faults,
+    offered_token,
 )
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import Ended, History, Incarnation, NetworkFault, Regular, Violation
@@ -50,7 +51,8 @@ def _check_partition(history: History, fault: NetworkFault, token: float) -> Non
     if not majorities:
         return
     majority = min(majorities, key=lambda record: record.at)
-    deadline = majority.at + HOLD * token + FORMING + 2 * history.drift * (majority.at - fault.begin)
+    hold = HOLD * offered_token(history, token)
+    deadline = majority.at + hold + FORMING + 2 * history.drift * (majority.at - fault.begin)
     if deadline >= fault.end or not _is_only_fault(history, fault, deadline, token):
         return
     for incarnation, old in before.items():
@@ -71,10 +73,11 @@ def _keeps_most(old: Regular, new: Regular) -> bool:
 def _is_only_fault(history: History, fault: NetworkFault, until: float, token: float) -> bool:
     """Return True if nothing else happens, apart from crashes that no node has noticed yet."""
     since = fault.begin - SETTLING_TIMEOUTS * token
+    undetected = UNDETECTED * offered_token(history, token)
     ends = (one for one in history.records if isinstance(one, Ended) and since <= one.at <= until)
     return (
         network_faults(history, since, until) == [fault]
         and not has_start(history, since, until)
         and not longest_pause(history, since, until)
-        and all(one.how != "leave" and 0 <= fault.begin - one.at < UNDETECTED * token for one in ends)
+        and all(one.how != "leave" and 0 <= fault.begin - one.at < undetected for one in ends)
     )

@@ -54,7 +54,7 @@ class KnetNode(Node):
         """Create a fresh knet instance and start the node."""
         if not self.up:
             now = self.local(self.world.now)
-            settings = self.world.settings_of(self.nodeid, self.settings.token)
+            settings = self.world.settings_of(self.nodeid, self.settings.offered_token)
             self.core = Core(settings, dict.fromkeys(LINKS, MTU), now, self.world.random.randbytes)
             self.links = KnetLinks(lambda: self.core, lambda: self.local(self.world.now))
             self.options = self.read_options()

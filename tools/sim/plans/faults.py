@@ -16,7 +16,12 @@ from aisexec_tools.sim.plans.service_work import (
     service_work,
     writers_at_outages,
 )
-from aisexec_tools.sim.plans.silences import borrowed_profile, draw_single_failures, with_early_consensus
+from aisexec_tools.sim.plans.silences import (
+    borrowed_profile,
+    draw_single_failures,
+    with_drawn_early_token,
+    with_early_consensus,
+)
 from aisexec_tools.sim.plans.snapshots import with_snapshot
 from aisexec_tools.sim.plans.staged_heals import draw_staged_heal
 from aisexec_tools.sim.plans.step import Step, Times
@@ -143,7 +148,7 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
-    plan = _draw_plan(seed, nodes, profile)
+    plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))
     return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan
 
 

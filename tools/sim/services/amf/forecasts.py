@@ -9,6 +9,7 @@ from typing import Final, cast
 from aisexec.config.types.failover_time import QNETD_WAIT
 from aisexec.services.failover.amf.admin import what_if
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.totem.ticks import drop_time
 from aisexec_ipc.health import Release
 from aisexec_tools.sim.cluster.history import Forecast
 from aisexec_tools.sim.cluster.network import Network
@@ -71,7 +72,8 @@ def _slowness(network: Network, plan: Plan, *, is_fenced: bool) -> float:
     if network.history.votes.device:
         keys = network.history.keys
         ring_ms = sum(keys[f"runtime.config.totem.{name}"].number for name in ("token", "consensus"))
-        expected = max(ring_ms / 1000, QNETD_WAIT * arbiter.TRUST)
+        early_ms = keys["runtime.config.totem.early_token"].number
+        expected = max(drop_time(early_ms / 1000) if early_ms else ring_ms / 1000, QNETD_WAIT * arbiter.TRUST)
         # The arbiter answers only heartbeats, whereas corosync-qnetd moves its vote at once.
         seconds += max(0.0, arbiter.SILENCE - expected) + 3 * arbiter.BEAT
     if is_fenced:
