@@ -16,7 +16,6 @@ import struct
 import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from types import TracebackType
 from typing import Any, Final
 
 from aisexec_ipc import deadline
@@ -109,7 +108,7 @@ class Connection:
     @property
     def is_broken(self) -> bool:
         """True if the connection is closed, or if the daemon has closed it or exited."""
-        return self.closed or self._is_gone()
+        return self._closed or self._foreign or self._is_gone()
 
     @property
     def has_unanswered(self) -> bool:
@@ -133,13 +132,17 @@ class Connection:
         Raises IpcError with EAGAIN (ring full or flow control; nothing was sent), EMSGSIZE, ENOTCONN (the
         daemon has exited) or EBADF (closed by this process).
         """
-        with _Use(self), self._turn():
-            if self._unanswered:
-                self._take_late()
-            self._late = late
-            with self._send_lock:
-                self._post(parts, limit, answered=True, wait=True)
-            return self._await_response()
+        self._enter()
+        try:
+            with self._turn():
+                if self._unanswered:
+                    self._take_late()
+                self._late = late
+                with self._send_lock:
+                    self._post(parts, limit, answered=True, wait=True)
+                return self._await_response()
+        finally:
+            self._leave()
 
     def _turn(self) -> contextlib.AbstractContextManager[object]:
         """Return a context that excludes other calls."""
@@ -150,8 +153,12 @@ class Connection:
 
         Raises the errors of `call`.
         """
-        with _Use(self), self._turn():
-            self._take_late()
+        self._enter()
+        try:
+            with self._turn():
+                self._take_late()
+        finally:
+            self._leave()
 
     def _take_late(self) -> None:
         """Read the responses to calls that were interrupted by a signal or a greenlet kill."""
@@ -169,8 +176,12 @@ class Connection:
 
         If `wait` is False and the socket is full, raise EAGAIN instead of blocking.
         """
-        with _Use(self), self._send_lock:
-            self._post(parts, limit, answered=False, wait=wait)
+        self._enter()
+        try:
+            with self._send_lock:
+                self._post(parts, limit, answered=False, wait=wait)
+        finally:
+            self._leave()
 
     def _post(self, parts: Sequence[Buffer] | Buffer, limit: int, *, answered: bool, wait: bool) -> None:
         ring = self._rings.request
@@ -231,8 +242,17 @@ class Connection:
 
         Raises IpcError with EBADF if closed, and with EBADMSG or EIDRM if the shared memory is corrupt.
         """
-        with _Use(self), self._event_lock:
-            return self._read_event()
+        self._enter()
+        try:
+            with self._event_lock:
+                event = self._rings.event.read()
+                if event is not None:
+                    self._unreceived += 1
+                return event
+        except RingError as error:
+            raise IpcError(error.errno or errno.EIO, str(error)) from None
+        finally:
+            self._leave()
 
     def acknowledge(self, leave: int = 0) -> None:
         """Read the notification bytes of handled events, so that only new events make the socket readable.
@@ -244,8 +264,12 @@ class Connection:
         self.check_usable()
         if self._event_lock.acquire(blocking=False):
             try:
-                with _Use(self):
-                    self._receive_bytes(leave)
+                self._enter()
+                try:
+                    if self._unreceived > leave:
+                        self._unreceived -= self._receive(self._unreceived - leave)
+                finally:
+                    self._leave()
             finally:
                 self._event_lock.release()
 
@@ -256,12 +280,19 @@ class Connection:
         process closes the connection.
         """
         end = None if timeout is None else time.monotonic() + timeout
-        with _Use(self):
+        self._enter()
+        try:
+            flags = 0
             while True:
                 with self._event_lock:
                     if self._event_pending():
                         return True
-                    self._receive_bytes()
+                    if self._unreceived:
+                        self._unreceived -= self._receive(self._unreceived)
+                    elif flags:
+                        self._receive(1)  # a notification byte without an event would cause a busy loop
+                        flags = 0
+                        continue  # its event may have arrived just now
                 left = None if end is None else max(0.0, end - time.monotonic())
                 flags = deadline.poll(self.waiter, self._sock.fileno(), select.POLLIN, left)
                 self.check_usable()
@@ -271,7 +302,8 @@ class Connection:
                     raise self._gone()
                 if not flags:
                     return False
-                self._skip_stray_byte()
+        finally:
+            self._leave()
 
     def _event_pending(self) -> bool:
         try:
@@ -279,26 +311,11 @@ class Connection:
         except RingError as error:
             raise IpcError(error.errno or errno.EIO, str(error)) from None
 
-    def _read_event(self) -> bytes | None:
+    def _receive(self, count: int) -> int:
         try:
-            event = self._rings.event.read()
-        except RingError as error:
-            raise IpcError(error.errno or errno.EIO, str(error)) from None
-        if event is not None:
-            self._unreceived += 1
-        return event
-
-    def _receive_bytes(self, leave: int = 0) -> None:
-        if self._unreceived > leave:
-            with contextlib.suppress(OSError):
-                self._unreceived -= len(self._sock.recv(self._unreceived - leave))
-
-    def _skip_stray_byte(self) -> None:
-        """Drop a notification byte that has no event, which would otherwise cause a busy loop."""
-        with self._event_lock:
-            if not self._unreceived and not self._event_pending():
-                with contextlib.suppress(OSError):
-                    self._sock.recv(1)
+            return len(self._sock.recv(count))
+        except OSError:
+            return 0
 
     # --- life cycle -------------------------------------------------------------------------------
 
@@ -321,10 +338,14 @@ class Connection:
     @contextlib.contextmanager
     def pinned(self) -> Iterator[int]:
         """Yield the descriptor, and keep it from being closed and reused inside the `with` block."""
-        with _Use(self):
+        self._enter()
+        try:
             yield self._sock.fileno()
+        finally:
+            self._leave()
 
     def _enter(self) -> None:
+        """Keep the descriptor and the rings open until `_leave`.  A context manager would cost more calls."""
         # Check before locking, because another thread may have held the lock at the time of a fork.
         if self._foreign:
             self.check_usable()
@@ -394,23 +415,6 @@ class Connection:
         """Close a forked child's copy of the descriptor, and leave the rings to the parent."""
         self._foreign = True
         self._sock.close()
-
-
-class _Use:
-    """A context manager that keeps the descriptor and the rings open during one operation."""
-
-    __slots__ = ("_connection",)
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-
-    def __enter__(self) -> None:
-        self._connection._enter()
-
-    def __exit__(
-        self, kind: type[BaseException] | None, value: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._connection._leave()
 
 
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()

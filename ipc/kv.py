@@ -332,11 +332,14 @@ class Answer(NamedTuple):
     result: Result
 
 
+_WRITES: Final = Put, Delete, Compact, Advance, Grant, Revoke
+
+
 def may_write(request: Request) -> bool:
     """Return True if a request may change the store, so that it goes to the journal and is never repeated."""
     if isinstance(request, Txn):
         return any(map(may_write, request.success + request.failure))
-    return isinstance(request, Put | Delete | Compact | Advance | Grant | Revoke)
+    return isinstance(request, _WRITES)
 
 
 def prefix_end(prefix: bytes) -> bytes:

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from aisexec_ipc import kv
+from aisexec_ipc._kv_reader import Reader as Reader
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.kv import Answer, Entry, Error, Event, Header, RefusedError, Request, Result
-from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.kv import Answer, Entry, Error, Event, RefusedError, Request, Result
 from aisexec_ipc.limits import MESSAGE_SIZE
 
 CALL: Final = struct.Struct("<i4xi4xQ")
@@ -42,7 +42,6 @@ _KEYED: Final[dict[int, tuple[struct.Struct, type]]] = {
 }  # fmt: skip
 """The requests whose first two fields are bytes, by tag."""
 _TXN_TAG: Final = 4
-_OPERATION_TAGS: Final = range(1, 5)
 _PLAIN: Final[dict[int, tuple[struct.Struct, type]]] = {
     tag: (struct.Struct(f"<B{fields}"), kind)
     for tag, kind, fields in (
@@ -58,8 +57,7 @@ _RESULTS: Final = tuple(
     struct.Struct(f"<B{fields}") for fields in ("qqI", "?I", "qqqI", "I", "QQQqI", "", "I", "Bq")
 )
 _LENGTH: Final = struct.Struct("<I")
-_new: Final[Any] = tuple.__new__
-"""Builds a NamedTuple without its slow constructor."""
+_OK: Final = int(CsError.OK)
 
 
 def pack_request(request: Request) -> bytes:
@@ -113,101 +111,6 @@ def split_call(message: bytes, message_size: int) -> list[bytes]:
     ]
 
 
-class Reader:
-    """Decodes the items of a buffer in turn. Raises BadMessageError or struct.error if it is malformed."""
-
-    __slots__ = ("_data", "_items", "at")
-
-    def __init__(self, data: bytes, at: int = 0) -> None:
-        self._data, self.at, self._items = data, at, 0
-
-    def fields(self, layout: struct.Struct) -> tuple[Any, ...]:
-        """Read fields of a fixed size."""
-        values = layout.unpack_from(self._data, self.at)
-        self.at += layout.size
-        return values
-
-    def take(self, length: int) -> bytes:
-        """Read this many bytes."""
-        begin, self.at = self.at, self.at + length
-        if self.at > len(self._data):
-            raise BadMessageError(f"{length} bytes announced, {len(self._data) - begin} present")
-        return self._data[begin : self.at]
-
-    def rest(self) -> bytes:
-        """Read all that is left."""
-        return self.take(len(self._data) - self.at)
-
-    def _tag(self) -> int:
-        if self.at >= len(self._data):
-            raise BadMessageError("the message ends too early")
-        return self._data[self.at]
-
-    def entry(self) -> Entry:
-        """Read what `pack_entry` has written."""
-        key, value, *numbers = self.fields(_ENTRY)
-        entry: Entry = _new(Entry, (self.take(key), self.take(value), *numbers))
-        return entry
-
-    def event(self) -> Event:
-        """Read what `pack_event` has written."""
-        has_previous = self.take(1) != b"\0"
-        return Event(self.entry(), self.entry() if has_previous else None)
-
-    def request(self, depth: int = 0) -> Any:
-        """Read a request. Raises RefusedError if it has too many levels or items."""
-        tag = self._tag()
-        if depth and tag not in _OPERATION_TAGS:
-            raise BadMessageError(f"request {tag} is not allowed in a transaction")
-        if tag in _KEYED:
-            layout, kind = _KEYED[tag]
-            _, first, second, *rest = self.fields(layout)
-            return _new(kind, (self.take(first), self.take(second), *rest))
-        if tag in _PLAIN:
-            layout, kind = _PLAIN[tag]
-            return _new(kind, self.fields(layout)[1:])
-        if tag != _TXN_TAG:
-            raise BadMessageError(f"unknown request {tag}")
-        _, compares, success, failure = self.fields(_TXN)
-        self._items += compares + success + failure
-        if depth >= kv.DEPTH_MAX or self._items > kv.ITEMS_MAX:
-            raise RefusedError(Error.TOO_MANY_OPERATIONS)
-        return kv.Txn(
-            tuple(self._compare() for _ in range(compares)),
-            tuple(self.request(depth + 1) for _ in range(success)),
-            tuple(self.request(depth + 1) for _ in range(failure)),
-        )
-
-    def _compare(self) -> kv.Compare:
-        key, end, value, target, relation, number = self.fields(_COMPARE)
-        if target >= len(kv.Target) or relation >= len(kv.Relation):
-            raise BadMessageError(f"unknown comparison {target}, {relation}")
-        key, end, value = self.take(key), self.take(end), self.take(value)
-        return kv.Compare(key, kv.Target(target), kv.Relation(relation), number, value, end)
-
-    def result(self, depth: int = 0) -> Any:
-        """Read a result."""
-        tag = self._tag()
-        if tag >= len(_RESULTS) or depth > kv.DEPTH_MAX:
-            raise BadMessageError(f"unexpected result {tag} at level {depth}")
-        _, *fields = self.fields(_RESULTS[tag])
-        if tag == _FOUND:
-            entries = tuple([self.entry() for _ in range(fields[2])]) if fields[2] else ()
-            return _new(kv.Found, (fields[0], fields[1], entries))
-        if tag == _BRANCH:
-            return kv.Branch(fields[0], tuple([self.result(depth + 1) for _ in range(fields[1])]))
-        if tag == _LEASE:
-            keys = tuple([self.take(self.fields(_LENGTH)[0]) for _ in range(fields[3])])
-            return kv.Lease(fields[0], fields[1], fields[2], keys)
-        if tag == _LEASES:
-            return kv.Leases(self.fields(struct.Struct(f"<{fields[0]}q")))
-        if tag == _CHANGES:
-            return kv.Changes(tuple([self.event() for _ in range(fields[0])]))
-        if tag == _FAILURE:
-            return kv.Failure(Error(fields[0]), fields[1])
-        return kv.Size(*fields) if tag == _SIZE else kv.Done()
-
-
 def pack_entry(entry: Entry) -> bytes:
     """Encode a key with its value."""
     key, value, created, modified, version, lease = entry
@@ -219,6 +122,19 @@ def pack_event(event: Event) -> bytes:
     if event.previous is None:
         return b"\0" + pack_entry(event.entry)
     return b"\1" + pack_entry(event.entry) + pack_entry(event.previous)
+
+
+def pack_answer(answer: Answer) -> bytes:
+    """Return the event for an answer that fits into one."""
+    call, header, result = answer
+    body = _ANSWER.pack(call, *header) + _pack_result(result)
+    return PART.pack(False, PART.size + len(body), _OK) + body
+
+
+def _pack_result(result: Result) -> bytes:
+    if type(result) is kv.Found and not result.entries:  # the result of most writes needs no generator
+        return _RESULTS[_FOUND].pack(_FOUND, result.revision, result.total, 0)
+    return b"".join(_result_pieces(result))
 
 
 def answer_pieces(answer: Answer) -> Iterator[bytes]:
@@ -252,7 +168,7 @@ def _result_pieces(result: Result) -> Iterator[bytes]:
 
 def part_header(size: int, *, has_more: bool) -> bytes:
     """Return the header of the event that carries `size` bytes of an answer."""
-    return PART.pack(has_more, PART.size + size, CsError.OK)
+    return PART.pack(has_more, PART.size + size, _OK)
 
 
 class Assembler:
@@ -264,10 +180,10 @@ class Assembler:
     def feed(self, event: bytes) -> Answer | None:
         """Take the next event. Return the answer that it completes, if any."""
         has_more, size, _ = PART.unpack_from(event)
-        self._parts.append(bytes(event[PART.size : size]))
+        data = bytes(event[PART.size : size])
         if has_more:
+            self._parts.append(data)
             return None
-        data, self._parts = b"".join(self._parts), []
-        call, *header = _ANSWER.unpack_from(data)
-        answer: Answer = _new(Answer, (call, _new(Header, header), Reader(data, _ANSWER.size).result()))
-        return answer
+        if self._parts:
+            data, self._parts = b"".join([*self._parts, data]), []
+        return Reader(data).answer()

@@ -30,9 +30,12 @@ def original(module: ModuleType, name: str) -> Any:
     return getattr(module, name)
 
 
+_new_poller: Final = original(select, "poll")
+
+
 def poll_now(fd: int, events: int) -> int:
     """Return the current poll(2) flags of `fd`, without blocking or switching greenlets."""
-    poller = original(select, "poll")()
+    poller = _new_poller()
     poller.register(fd, events)
     ready = poller.poll(0)
     return int(ready[0][1]) if ready else 0
@@ -75,7 +78,7 @@ class ThreadWaiter:
         pass
 
     def poll(self, fd: int, events: int, timeout: float | None) -> int:
-        poller = original(select, "poll")()
+        poller = _new_poller()
         poller.register(fd, events)
         ready = poller.poll(None if timeout is None else max(0.0, timeout) * 1000)
         return int(ready[0][1]) if ready else 0

@@ -27,6 +27,7 @@ from libais.kv._operations import (
     branch,
     found,
     key_range,
+    put_request,
     swap_request,
     transaction_request,
 )
@@ -153,7 +154,7 @@ class KeyValue(Operations):
         self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None
     ) -> int:
         """See `put`."""
-        return (await self.acall(kv.Put(as_bytes(key), as_bytes(value), int(lease)), timeout)).header.revision
+        return (await self.acall(put_request(key, value, lease), timeout)).header.revision
 
     async def adelete(
         self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any, SupportsInt, TypeAlias
 
 from aisexec_ipc import kv
-from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Request, Target
+from aisexec_ipc.kv import Answer, Branch, Compare, Entry, Found, Operation, Relation, Request, Target
 
 Data: TypeAlias = "str | bytes | bytearray | memoryview"
 """A key or a value.  Text is encoded as UTF-8."""
@@ -34,16 +34,21 @@ def key_range(key: Data, prefix: bool, end: Data | None) -> tuple[bytes, bytes]:
     return first or b"\0", last
 
 
+def put_request(key: Data, value: Data, lease: SupportsInt) -> kv.Put:
+    """Return the request for `put`, without the slow constructor of a NamedTuple."""
+    return tuple.__new__(kv.Put, (as_bytes(key), as_bytes(value), int(lease), False, False, False))
+
+
 def swap_request(key: Data, expected: Data | Entry | None, value: Data | None, lease: SupportsInt) -> kv.Txn:
     """Return the transaction for `compare_and_swap`."""
     name = as_bytes(key)
     if expected is None:
         compare = Compare(name, Target.VERSION)
     elif isinstance(expected, Entry):
-        compare = Compare(name, Target.MOD, number=expected.mod_revision)
+        compare = Compare(name, Target.MOD, Relation.EQUAL, expected.mod_revision)
     else:
-        compare = Compare(name, Target.VALUE, value=as_bytes(expected))
-    change = kv.Delete(name) if value is None else kv.Put(name, as_bytes(value), int(lease))
+        compare = Compare(name, Target.VALUE, Relation.EQUAL, 0, as_bytes(expected))
+    change = kv.Delete(name) if value is None else put_request(name, value, lease)
     return kv.Txn((compare,), (change,))
 
 
@@ -65,11 +70,12 @@ def _encoded(item: Any, kinds: tuple[type[Any], ...]) -> Any:
     if isinstance(item, kv.Txn):
         return transaction_request(*item)
     if isinstance(item, Compare):
-        item = item._replace(target=Target(item.target), relation=kv.Relation(item.relation))
-    elif isinstance(item, kv.Put):
-        item = item._replace(lease=int(item.lease))
-    names_of_data = [name for name in ("key", "value", "end") if name in item._fields]
-    return item._replace(**{name: as_bytes(getattr(item, name)) for name in names_of_data})
+        key, value, end = map(as_bytes, (item.key, item.value, item.end))
+        return Compare(key, Target(item.target), Relation(item.relation), item.number, value, end)
+    first, second, *rest = item
+    if isinstance(item, kv.Put):
+        rest[0] = int(item.lease)
+    return type(item)(as_bytes(first), as_bytes(second), *rest)
 
 
 def found(answer: Answer) -> Found:
@@ -115,7 +121,7 @@ class Operations:
 
     def put(self, key: Data, value: Data, *, lease: SupportsInt = 0, timeout: float | None = None) -> int:
         """Write a key, and return the new revision.  With a lease, the key is deleted when that ends."""
-        return self.call(kv.Put(as_bytes(key), as_bytes(value), int(lease)), timeout).header.revision
+        return self.call(put_request(key, value, lease), timeout).header.revision
 
     def delete(
         self, key: Data, *, prefix: bool = False, end: Data | None = None, timeout: float | None = None

@@ -27,12 +27,30 @@ class Head(NamedTuple):
     """The connection ends behind the answer."""
 
 
+def _parse_head(text: bytes) -> Head:
+    first, *lines = text.split(b"\r\n")
+    request = _REQUEST_LINE.fullmatch(first)
+    if request is None:
+        raise invalid("malformed HTTP request")
+    headers: dict[bytes, bytes] = {}
+    for line in lines:
+        header = _HEADER.fullmatch(line)
+        if header is None:
+            raise invalid("malformed HTTP header")
+        name, value = header[1].lower(), header[2].strip()
+        headers[name] = headers[name] + b", " + value if name in headers else value
+    is_last = request[3] == b"0" or b"close" in headers.get(b"connection", b"").lower()
+    return Head(request[1], request[2], headers, is_last)
+
+
 class Reader:
     """Its methods raise CallError for a malformed request, and OSError if the connection ends."""
 
     def __init__(self, peer: Peer, received: bytes) -> None:
         self._peer = peer
         self._buffer = bytearray(received)
+        self._last: tuple[bytes, Head] | None = None
+        """The previous head and its text. A client that repeats a call usually sends the same again."""
 
     def head(self) -> Head:
         """Wait for the next request."""
@@ -40,19 +58,10 @@ class Reader:
             self._peer.allow(IDLE_TIMEOUT)
             self._buffer += self._peer.receive()
         self._peer.allow(REQUEST_TIMEOUT)
-        first, *lines = self._until(b"\r\n\r\n").split(b"\r\n")
-        request = _REQUEST_LINE.fullmatch(first)
-        if request is None:
-            raise invalid("malformed HTTP request")
-        headers: dict[bytes, bytes] = {}
-        for line in lines:
-            header = _HEADER.fullmatch(line)
-            if header is None:
-                raise invalid("malformed HTTP header")
-            name, value = header[1].lower(), header[2].strip()
-            headers[name] = headers[name] + b", " + value if name in headers else value
-        is_last = request[3] == b"0" or b"close" in headers.get(b"connection", b"").lower()
-        return Head(request[1], request[2], headers, is_last)
+        text = self._until(b"\r\n\r\n")
+        if self._last is None or text != self._last[0]:
+            self._last = text, _parse_head(text)
+        return self._last[1]
 
     def body(self, head: Head) -> bytes:
         """Read the body of a request."""

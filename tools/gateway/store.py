@@ -59,7 +59,11 @@ class Store:
         self._pending_bytes = 0
         self._watches: dict[int, Callback] = {}
         self._unsent: deque[bytes] = deque()
+        """The messages that wait for room in the ring. The first may be partly sent."""
         self._has_unsent = Event()
+        self._connection: Connection | None = None
+        self._failure: IpcError | None = None
+        """The error of a message that was sent at once, which `_send` has to raise."""
 
     def call(self, request: kv.Request, callback: Callback) -> int:
         """Start a call and return its number, without blocking. Raises CallError."""
@@ -85,11 +89,27 @@ class Store:
             raise CallError(OF_STORE[refusal.error]) from None
         if len(message) > MESSAGE_SIZE and not self._takes_parts:
             raise CallError(OF_STORE[Error.TOO_LARGE_FOR_MEMBER])
-        self._pending[number] = Pending(callback, time.monotonic(), len(message), type(request) is kv.Watch)
+        fields = callback, time.monotonic(), len(message), type(request) is kv.Watch
+        self._pending[number] = tuple.__new__(Pending, fields)
         self._pending_bytes += len(message)
-        self._unsent.append(message)
-        self._has_unsent.set()
+        if self._unsent or not self._send_at_once(message):
+            self._unsent.append(message)
+            self._has_unsent.set()
         return number
+
+    def _send_at_once(self, message: bytes) -> bool:
+        """Send a message without a turn of the loop. Return False if it has to wait for `_send`."""
+        connection = self._connection
+        if connection is None or len(message) > min(connection.max_msg_size, MESSAGE_SIZE):
+            return False
+        try:
+            connection.send(message, wait=False)
+        except IpcError as error:
+            if error.errno == errno.EAGAIN:
+                return False
+            self._connection, self._failure = None, error  # the message may be in the ring
+            self._has_unsent.set()
+        return True
 
     def run(self) -> None:
         """Stay connected to the daemon, for ever."""
@@ -114,12 +134,13 @@ class Store:
     def _serve(self, connection: Connection) -> str:
         """Use a connection until it fails, and return the reason."""
         self._is_connected, self._takes_parts = True, connection.has_small_response_ring
+        self._connection, self._failure = connection, None
         jobs = [gevent.spawn(_until_lost, job, connection) for job in (self._send, self._read, self._probe)]
         self._check_service(is_first=True)
         try:
             first = gevent.joinall(jobs, count=1)[0]
         finally:
-            self._is_connected = False
+            self._is_connected, self._connection = False, None
             self.serves.clear()
             self.is_lost.set()
             gevent.killall(jobs)
@@ -156,9 +177,12 @@ class Store:
         while True:
             self._has_unsent.wait()
             self._has_unsent.clear()
+            if self._failure is not None:
+                raise self._failure
             while unsent:
-                for part in split_call(unsent.popleft(), connection.max_msg_size):
+                for part in split_call(unsent[0], connection.max_msg_size):
                     _send_when_there_is_room(connection, part)
+                unsent.popleft()
 
     def _read(self, connection: Connection) -> None:
         assembler, hub = Assembler(), gevent.get_hub()

@@ -10,12 +10,14 @@ from typing import Final
 
 from aisexec.services.base.service import Client, Context
 from aisexec_ipc.kv import STORE_BYTES_MAX, Answer, Branch, Changes, Found, Lease, Leases, Result
-from aisexec_ipc.kv_codec import PART, answer_pieces, part_header
+from aisexec_ipc.kv_codec import PART, answer_pieces, pack_answer, part_header
 
 PART_BYTES: Final = 128 * 1024
 """The bytes of an answer in one event. A client whose ring does not hold two of them gets shorter parts."""
 TURN_BYTES: Final = 256 * 1024
 """After this many bytes, the network and other clients are served."""
+SHORT_RESULTS_MAX: Final = 8
+"""The answer to a transaction with no more operations and no keys fits into any ring, and is sent at once."""
 UNSENT_MAX: Final = 100_000
 """The answers that may wait for one client. It is disconnected beyond that."""
 AHEAD_BYTES: Final = 2 * 1024 * 1024
@@ -32,11 +34,13 @@ ANSWER_BYTES_MAX: Final = STORE_BYTES_MAX
 
 def keys_in(result: Result) -> int:
     """Return the number of keys, events or leases that a result keeps in memory."""
+    if isinstance(result, Found):
+        return len(result.entries)
+    if isinstance(result, Branch):
+        return sum(map(keys_in, result.results))
     match result:
-        case Found(entries=items) | Changes(events=items) | Lease(keys=items) | Leases(leases=items):
+        case Changes(events=items) | Lease(keys=items) | Leases(leases=items):
             return len(items)
-        case Branch(results=results):
-            return sum(map(keys_in, results))
     return 0
 
 
@@ -48,7 +52,10 @@ def bytes_in(result: Found | Branch) -> int:
 
 
 def _is_short(result: Result) -> bool:
-    """Return True for the usual result of a write, which has a few dozen bytes."""
+    """Return True for the usual result of a write or of a small transaction, which has a few dozen bytes."""
+    if isinstance(result, Branch):
+        results = result.results
+        return len(results) <= SHORT_RESULTS_MAX and Branch not in map(type, results) and not keys_in(result)
     return isinstance(result, Found) and not result.entries
 
 
@@ -98,8 +105,7 @@ class Answers:
         backlog = self._unsent.get(client) or self._blocked.get(client)
         if backlog is None:
             if not self._is_paused and _is_short(answer.result):
-                body = b"".join(answer_pieces(answer))
-                self._context.event(client, part_header(len(body), has_more=False), body)
+                self._context.event(client, pack_answer(answer))
                 return
             backlog = self._unsent[client] = _Backlog(self._context.now)
         elif len(backlog.answers) >= UNSENT_MAX:

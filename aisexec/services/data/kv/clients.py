@@ -33,11 +33,6 @@ class Uncommitted(NamedTuple):
     call: Call | None
     size: int
 
-    @property
-    def weight(self) -> int:
-        """What it counts towards UNCOMMITTED_BYTES_MAX."""
-        return self.size + CALL_OVERHEAD + EVENT_OVERHEAD * len(self.outcome.events)
-
 
 class Clients:
     """Invariant: clients learn of calls in the order in which these were applied."""
@@ -49,7 +44,8 @@ class Clients:
         self.watches = Watches(self._answer)
         self._header = Header(0, context.nodeid, 0, 0)
         """The newest state that is known to be committed."""
-        self._uncommitted: deque[Uncommitted] = deque()
+        self._uncommitted: deque[tuple[Uncommitted, int, int]] = deque()
+        """Each call, and what it counts towards UNCOMMITTED_BYTES_MAX and HELD_KEYS_MAX."""
         self._uncommitted_bytes = self._uncommitted_keys = 0
         self._pause: Alarm | None = None
 
@@ -91,21 +87,21 @@ class Clients:
 
     def hold(self, one: Uncommitted) -> None:
         """Queue an applied call behind the earlier ones."""
-        if one.call is not None:
-            one.call.is_applied = True
-            self._uncommitted_keys += keys_in(one.outcome.result)
-        self._uncommitted.append(one)
-        self._uncommitted_bytes += one.weight
+        _, _, outcome, call, size = one
+        weight, keys = size + CALL_OVERHEAD + EVENT_OVERHEAD * len(outcome.events), 0
+        if call is not None:
+            call.is_applied, keys = True, keys_in(outcome.result)
+        self._uncommitted.append((one, weight, keys))
+        self._uncommitted_bytes += weight
+        self._uncommitted_keys += keys
 
     def release(self, stored: int) -> None:
         """Tell clients of the calls up to the committed position."""
-        while self._uncommitted and self._uncommitted[0].position <= stored:
-            one = self._uncommitted.popleft()
-            _, self._header, outcome, call, size = one
+        while self._uncommitted and self._uncommitted[0][0].position <= stored:
+            (_, self._header, outcome, call, size), weight, keys = self._uncommitted.popleft()
             self._answers.written += size
-            self._uncommitted_bytes -= one.weight
-            if call is not None:
-                self._uncommitted_keys -= keys_in(outcome.result)
+            self._uncommitted_bytes -= weight
+            self._uncommitted_keys -= keys
             revision = self._header.revision
             if call is not None and isinstance(call.request, kv.Watch):
                 if self.calls.remove(call):
@@ -144,7 +140,8 @@ class Clients:
             self._uncommitted.clear()
             self._uncommitted_bytes = self._uncommitted_keys = 0
             self.calls.on_store_replaced()
-        self._uncommitted = deque(one._replace(position=position) for one in self._uncommitted)
+        held = self._uncommitted
+        self._uncommitted = deque((one[0]._replace(position=position), one[1], one[2]) for one in held)
         self.calls.send_again()
 
     def catch_up(self, store: Store, position: int, term: int) -> None:

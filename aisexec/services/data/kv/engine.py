@@ -20,7 +20,7 @@ import struct
 from collections.abc import Iterator, Mapping
 from enum import Enum, auto
 from functools import partial
-from typing import ClassVar, cast
+from typing import ClassVar, Final, cast
 
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.part_sender import PartSender
@@ -44,6 +44,8 @@ from aisexec_ipc.kv import Error, Header, RefusedError
 from aisexec_ipc.kv_codec import CALL, CALL_ID, CALL_PART, CALL_PART_ID, Reader, check_size
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.calls import BadMessageError
+
+_WORK: Final = frozenset({Function.WRITE, Function.READ, Function.RENEW, Function.EXPIRE})
 
 
 class Phase(Enum):
@@ -100,7 +102,7 @@ class KeyValueSocket(Service):
 
     def _on_request(self, client: Client, message: bytes) -> None:
         kind, size, number = CALL.unpack_from(message)
-        caller = Caller(client.id, number)
+        caller = tuple.__new__(Caller, (client.id, number))
         try:
             body = bytes(message[CALL.size : size]) if kind == CALL_ID else self._join(caller, message)
             if body is None:
@@ -179,8 +181,11 @@ class KeyValue(KeyValueSocket):
     def _submit(self, caller: Caller, request: kv.Request, body: bytes) -> None:
         if not self.context.quorate:
             raise RefusedError(Error.NO_QUORUM)
-        other = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
-        self._clients.calls.add(caller, request, Function.WRITE if kv.may_write(request) else other, body)
+        if kv.may_write(request):
+            function = Function.WRITE
+        else:
+            function = Function.RENEW if isinstance(request, kv.Renew) else Function.READ
+        self._clients.calls.add(caller, request, function, body)
         if not self._durable.is_writable:
             self._durable.want()
         self._send_calls()
@@ -224,16 +229,16 @@ class KeyValue(KeyValueSocket):
             return
         reader = Reader(bytes(data[:size]), HEAD.size)
         try:
-            if function is Function.HAVE:
+            if function in _WORK:
+                self._on_work(function, sender, reader)
+            elif function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
                 revision = reader.fields(REVISION)[0] if reader.at < size else None
                 self._on_have(sender, Have(Stamp(*stamp), compacted), revision)
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
-            elif function is Function.BEGINNING:
-                self._beginnings[sender] = reader.fields(SERIAL)[0], reader.take(kv.MESSAGE_BYTES_MAX)
             else:
-                self._on_work(function, sender, reader)
+                self._beginnings[sender] = reader.fields(SERIAL)[0], reader.take(kv.MESSAGE_BYTES_MAX)
         except (RefusedError, ValueError, struct.error) as error:
             raise AnomalyError(f"invalid {function.name} of the key-value store: {error}") from None
 
@@ -280,7 +285,7 @@ class KeyValue(KeyValueSocket):
             self._hold(outcome, None, 0)
 
     def _hold(self, outcome: Outcome, call: Call | None, size: int) -> None:
-        store, durable = self.replica.store, self._durable
+        store, durable = self.replica.persistence.store, self._durable
         position, term = durable.position, durable.view_number.ring_seq
         header = tuple.__new__(Header, (store.cluster, self.context.nodeid, store.revision, term))
         self._clients.hold(tuple.__new__(Uncommitted, (position, header, outcome, call, size)))

@@ -63,7 +63,8 @@ class History:
             own.append(_Revision(number, events, size, self._added))
         self._added += len(events)
         self._bytes += size
-        while len(own) > 1 and (len(self) > HISTORY_EVENTS_MAX or self._bytes > HISTORY_BYTES_MAX):
+        earlier_min = self._added - HISTORY_EVENTS_MAX
+        while len(own) > 1 and (own[0].earlier < earlier_min or self._bytes > HISTORY_BYTES_MAX):
             self.compact(own[0].number + 1)
         if self._dropped and self._dropped[0][0]() is None:
             self._free_some()

@@ -40,7 +40,9 @@ REVISION: Final = struct.Struct("<q")
 """The revision of that store, which follows HAVE. Release 1.4.0 neither sends nor reads it."""
 
 
-def pack(function: Function, ring_seq: int, *body: bytes) -> list[bytes]:
+_IDS: Final = tuple(exec_id(SERVICE, function) for function in Function)
+
+
+def pack(function: Function, ring_seq: int, body: bytes) -> list[bytes]:
     """Return the parts of a message."""
-    size = HEAD.size + sum(map(len, body))
-    return [HEAD.pack(exec_id(SERVICE, function), size, ring_seq), *body]
+    return [HEAD.pack(_IDS[function], HEAD.size + len(body), ring_seq), body]

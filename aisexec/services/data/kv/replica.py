@@ -21,6 +21,8 @@ from aisexec_ipc.kv import Error, Event, Failure, RefusedError, Request, Result
 REVISION_MAX: Final = 2**62
 """`Advance` goes no further, which leaves room for all later revisions."""
 
+_OPERATIONS: Final = kv.Put, kv.Txn, kv.Delete
+
 
 class Outcome(NamedTuple):
     """The effect of a call. Nobody may learn of it before it is committed."""
@@ -62,17 +64,17 @@ class Replica:
 
     def prepare(self) -> Outcome | None:
         """Make the change, if any, that has to precede the next call."""
-        store, number = self.store, self._durable.view_number
+        store, number = self.persistence.store, self._durable.view_number
         if not store.stamp.calls:
             store.cluster = zlib.crc32(repr(tuple(number)).encode()) << 31 | number.time & 0x7FFFFFFF
-            return self._finish(Outcome(kv.Done()), ())
+            return self._finish(store, Outcome(kv.Done()), ())
         if store.stamp.ring_seq // EPOCH_RINGS != number.ring_seq // EPOCH_RINGS:
             # An operator has given up absent nodes, whose clients may have seen later revisions.
             return self.write(kv.Advance(0), has_client=False)
         if store.lacks_last_events:
             # Clients watch from the revision of a read, so that has to be one whose events are known.
             store.skip_to(store.revision + 1)
-            return self._finish(Outcome(kv.Done()), ())
+            return self._finish(store, Outcome(kv.Done()), ())
         return None
 
     def write(self, request: Request, *, has_client: bool) -> Outcome:
@@ -80,27 +82,32 @@ class Replica:
 
         The commit of that position shows that no other partition had resumed when the call was applied.
         """
+        store = self.persistence.store
         leases: list[int] = []
+        result: Result
         try:
-            result = self._change(request, leases, has_client=has_client)
+            if isinstance(request, _OPERATIONS):
+                result = Transaction(store, self._limits, has_client=has_client).run(request)
+            else:
+                result = self._change(request, leases)
         except RefusedError as refusal:
             result = self._failure(refusal.error)
         is_skip = isinstance(request, kv.Advance) and not isinstance(result, Failure)
-        selections = self.store.selections
-        outcome = tuple.__new__(Outcome, (result, self.store.commit(), is_skip))
-        return self._finish(outcome, leases, selections)
+        selections = store.selections
+        outcome = tuple.__new__(Outcome, (result, store.commit(), is_skip))
+        return self._finish(store, outcome, leases, selections)
 
-    def _finish(self, outcome: Outcome, leases: Sequence[int], deleted: Sequence[Selection] = ()) -> Outcome:
-        self.store.count_call(self._durable.view_number)
+    def _finish(
+        self, store: Store, outcome: Outcome, leases: Sequence[int], deleted: Sequence[Selection] = ()
+    ) -> Outcome:
+        store.count_call(self._durable.view_number)
         self.persistence.write(outcome.events, deleted, leases)
         self._durable.changed()
         return outcome
 
-    def _change(self, request: Request, leases: list[int], *, has_client: bool) -> Result:
+    def _change(self, request: Request, leases: list[int]) -> Result:
         store = self.store
         match request:
-            case kv.Put() | kv.Txn() | kv.Delete():
-                return Transaction(store, self._limits, has_client=has_client).run(request)
             case kv.Grant():
                 granted = self._grant(request)
                 leases.append(granted.lease)

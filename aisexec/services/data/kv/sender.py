@@ -46,7 +46,7 @@ class Sender:
     def send_calls(self, store: Store) -> None:
         """Send the waiting calls in order, until the budget is used up or the send queue is full."""
         calls = self._clients.calls
-        while self.has_calls:
+        while calls.unsent and not self._calls.is_full:
             call = next(iter(calls.unsent.values()))
             work = work_of(store, call.request)
             if work > LONG_CALL and not call.is_sent and self._clients.holds_too_many_keys:

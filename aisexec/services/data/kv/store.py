@@ -116,9 +116,10 @@ class Store:
 
     # Writing.
 
-    def put(self, key: bytes, value: bytes, lease: int) -> None:
-        """Write a key. Its lease, if any, must exist."""
-        previous, revision = self.entries.get(key), self.revision + 1
+    def put(self, key: bytes, value: bytes, lease: int) -> Entry | None:
+        """Write a key, and return its previous entry. Its lease, if any, must exist."""
+        previous: Entry | None = self.entries.get(key)
+        revision = self.revision + 1
         if previous is None:
             entry = tuple.__new__(Entry, (key, value, revision, revision, 1, lease))
         else:
@@ -128,6 +129,7 @@ class Store:
         event = tuple.__new__(Event, (entry, previous))
         self._events.append(event)
         self._event_bytes += size_of(event)
+        return previous
 
     def _set(self, entry: Entry, previous: Entry | None) -> None:
         self.entries.put(entry)

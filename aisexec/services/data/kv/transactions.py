@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import operator
-from collections.abc import Iterator
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
 
@@ -69,27 +68,32 @@ class Transaction:
                 raise RefusedError(Error.LEASE_NOT_FOUND)  # etcd checks this first, except in a transaction
             self._check_puts([operation])
             return self._put(operation)
-        step = self._choose(operation)
-        steps = list(_leaves(step))
-        puts = [one for one in steps if isinstance(one, kv.Put)]
+        chosen: dict[type, list[Any]] = {kv.Put: [], kv.Delete: [], kv.Range: []}
+        step = self._choose(operation, chosen)
+        puts, deletes, reads = chosen.values()
         self._check_puts(puts)
-        deletions = sum(self._store.count(one.key, one.end) for one in steps if isinstance(one, kv.Delete))
+        deletions = 0
+        for delete in deletes:
+            deletions += self._store.count(delete.key, delete.end)
         if deletions > self._limits.deletions:
             raise RefusedError(Error.TOO_MANY_OPERATIONS)
-        reads = [one for one in steps if isinstance(one, kv.Range)]
         for read in reads:
             self._check_range(read, len(puts) + deletions)
         if len(reads) > 1:
             self._check_answer(reads, puts, deletions)
         return self._apply(step)
 
-    def _choose(self, operation: Operation) -> Step:
-        """Evaluate all comparisons, also the nested ones, against the store as it was before the call."""
+    def _choose(self, operation: Operation, chosen: dict[type, list[Any]]) -> Step:
+        """Evaluate all comparisons, also the nested ones, against the store as it was before the call.
+
+        The operations of the selected branches are added to `chosen`, by their type.
+        """
         if not isinstance(operation, kv.Txn):
+            chosen[type(operation)].append(operation)
             return operation
         succeeded = all(map(self._holds, operation.compares))
         branch = operation.success if succeeded else operation.failure
-        return Chosen(succeeded, list(map(self._choose, branch)))
+        return tuple.__new__(Chosen, (succeeded, list(map(self._choose, branch, repeat(chosen)))))
 
     def _holds(self, compare: kv.Compare) -> bool:
         self._spend(self._store.count(compare.key, compare.end))
@@ -98,7 +102,7 @@ class Transaction:
             return False
         operand: Any = compare.value if is_value else compare.number
         relation, property_of = _RELATIONS[compare.relation], _PROPERTIES[compare.target]
-        return all(relation(property_of(entry), operand) for entry in entries or [_MISSING])
+        return all(map(relation, map(property_of, entries or [_MISSING]), repeat(operand)))
 
     def _spend(self, keys: int) -> None:
         self._keys_left -= keys
@@ -122,7 +126,7 @@ class Transaction:
                 keys, size = keys + 1, size + len(put.key) + len(put.value)
             elif not put.keeps_value:
                 size += len(put.value) - len(previous.value)
-        if len(store.entries) + keys > self._limits.keys or store.size + size > self._limits.size:
+        if len(store.entries) + keys > self._limits.keys or store.entries.size + size > self._limits.size:
             raise RefusedError(Error.NO_SPACE)
 
     def _check_range(self, read: kv.Range, own_events: int) -> None:
@@ -154,7 +158,7 @@ class Transaction:
     def _apply(self, step: Step) -> Found | Branch:
         store = self._store
         if isinstance(step, Chosen):
-            return Branch(step.succeeded, tuple(map(self._apply, step.steps)))
+            return tuple.__new__(Branch, (step.succeeded, tuple(map(self._apply, step.steps))))
         if isinstance(step, kv.Put):
             return self._put(step)
         if isinstance(step, kv.Delete):
@@ -163,15 +167,16 @@ class Transaction:
             total, entries = deleted.total, list(chain.from_iterable(chunk.read() for chunk in chunks))
         else:
             total, entries = self._read(step) if self._has_client else (0, [])
-        return Found(store.current_revision, total, tuple(entries))
+        return tuple.__new__(Found, (store.current_revision, total, tuple(entries)))
 
     def _put(self, put: kv.Put) -> Found:
         store = self._store
-        previous = store.entries.get(put.key)
-        kept = previous or _MISSING
-        value, lease = kept.value if put.keeps_value else put.value, kept.lease * put.keeps_lease
-        store.put(put.key, value, lease or put.lease)
-        entries = (previous,) if previous and put.wants_previous else ()
+        key, value, lease, wants_previous, keeps_value, keeps_lease = put
+        if keeps_value or keeps_lease:
+            kept = store.entries.get(key, _MISSING)
+            value, lease = kept.value if keeps_value else value, kept.lease * keeps_lease or lease
+        previous = store.put(key, value, lease)
+        entries = (previous,) if previous and wants_previous else ()
         return tuple.__new__(Found, (store.revision + 1, int(previous is not None), entries))
 
     def _read(self, read: kv.Range) -> tuple[int, list[Entry]]:
@@ -193,11 +198,3 @@ def work_of_read(store: Store, read: kv.Range) -> int:
     count = 0 if read.count_only else store.count(read.key, read.end)
     keys = (min(count, read.limit) if read.limit > 0 else count) * (1 + read.keys_only)
     return keys + (EVENT_WORK * store.history.count_since(read.revision + 1) if read.revision > 0 else 0)
-
-
-def _leaves(step: Step) -> Iterator[Step]:
-    if isinstance(step, Chosen):
-        for one in step.steps:
-            yield from _leaves(one)
-    else:
-        yield step

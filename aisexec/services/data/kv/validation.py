@@ -4,19 +4,23 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable
+from typing import Final
 
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Operation, RefusedError, Request
 
+_SINGLE: Final = kv.Put, kv.Range, kv.Delete
+
 
 def validate(request: Request) -> None:
     """Raise RefusedError if no store could carry out this request."""
-    if isinstance(request, kv.Txn):
+    if isinstance(request, _SINGLE):
         _validate_operation(request, kv.OPERATIONS_MAX)
-        _written_by(request.success)
-        _written_by(request.failure)
-    elif isinstance(request, kv.Put | kv.Range | kv.Delete):
+    elif isinstance(request, kv.Txn):
         _validate_operation(request, kv.OPERATIONS_MAX)
+        for branch in request.success, request.failure:
+            if len(branch) > 1 or (branch and isinstance(branch[0], kv.Txn)):  # else nothing can overlap
+                _written_by(branch)
     elif isinstance(request, kv.Watch) and max(len(request.key), len(request.end)) > kv.KEY_BYTES_MAX:
         raise RefusedError(Error.TOO_LARGE)
     elif isinstance(request, kv.Grant) and request.ttl > kv.TTL_MAX:
@@ -28,8 +32,9 @@ def _validate_operation(operation: Operation, allowed: int) -> None:
         count = max(map(len, operation))
         if count > allowed:
             raise RefusedError(Error.TOO_MANY_OPERATIONS)
-        if not all(compare.key for compare in operation.compares):
-            raise RefusedError(Error.EMPTY_KEY)
+        for compare in operation.compares:
+            if not compare.key:
+                raise RefusedError(Error.EMPTY_KEY)
         for one in operation.success + operation.failure:
             _validate_operation(one, allowed - count)
     elif not operation.key:

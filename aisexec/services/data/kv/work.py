@@ -29,8 +29,11 @@ def work_of(store: Store, request: kv.Request) -> int:
         case kv.Delete(key, end):
             more = CHANGE_WORK * store.count(key, end)
         case kv.Txn(compares, success, failure):
-            more = sum(store.count(one.key, one.end) for one in compares)
-            more += sum(work_of(store, one) for one in success + failure)
+            more = 0
+            for compare in compares:
+                more += store.count(compare.key, compare.end)
+            for operation in success + failure:
+                more += work_of(store, operation)
         case kv.Watch(revision=revision) if revision > 0:
             more = EVENT_WORK * store.history.count_since(revision)
         case kv.Revoke(lease) | kv.TimeToLive(lease, True) if lease in store.leases:
@@ -48,18 +51,17 @@ class InFlight:
     def __init__(self) -> None:
         self._each: deque[int] = deque()
         self._total = 0
-
-    @property
-    def is_full(self) -> bool:
+        self.is_full = False
         """True if no further message may be sent."""
-        return self._total >= WORK_IN_FLIGHT_MAX
 
     def on_sent(self, work: int) -> None:
         """Count a message."""
         self._each.append(work)
         self._total += work
+        self.is_full = self._total >= WORK_IN_FLIGHT_MAX
 
     def on_delivered(self) -> None:
         """Stop counting the oldest message. Totem delivers a node's messages in the order of sending."""
         if self._each:
             self._total -= self._each.popleft()
+            self.is_full = self._total >= WORK_IN_FLIGHT_MAX
