@@ -10,32 +10,26 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import select
 import socket
 import struct
-import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from aisexec_ipc import deadline
+from aisexec_ipc._channel import ALIVE_CHECK_INTERVAL, Channel
+from aisexec_ipc._channel import LIMIT_NORMAL as LIMIT_NORMAL
 from aisexec_ipc._ring import Ring, RingError
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.structure import NamedTuple
-from aisexec_ipc.waiting import Waiter, poll_now
+from aisexec_ipc.waiting import Waiter
 
-# While waiting for a response, the client checks this often whether the daemon has exited.
-ALIVE_CHECK_INTERVAL: Final = 0.25
-
-# The highest flow level that blocks a request.  Level 2 blocks only multicasts.
-LIMIT_NORMAL: Final = 1
+# The highest flow level that blocks a multicast.  Other requests have LIMIT_NORMAL.
 LIMIT_BULK: Final = 2
 
 # A dead daemon can linger in the process table.  libqb also checks four times, 10 ms apart.
 EXIT_CHECKS: Final = 4
 EXIT_CHECK_INTERVAL: Final = 0.01
-
-GONE_FLAGS: Final = select.POLLHUP | select.POLLERR | select.POLLNVAL
 
 
 class IpcError(OSError):
@@ -55,12 +49,13 @@ def _peer_pid(sock: socket.socket) -> int:
     return int(struct.unpack("3i", credentials)[0])
 
 
-class Connection:
+class Connection(Channel):
     """A connection to one service, returned by `connect`.  Threads and greenlets may share it."""
 
     def __init__(
         self, service: str, sock: socket.socket, rings: Rings, max_msg_size: int, waiter: Waiter
     ) -> None:
+        super().__init__(sock.fileno(), rings.request, rings.event, waiter)
         self.service = service
         self.max_msg_size = max_msg_size
         self.has_small_response_ring = rings.response.max_msg_size < max_msg_size
@@ -70,19 +65,8 @@ class Connection:
         self._sock = sock
         self._rings = rings
         self._call_lock = waiter.lock()
-        self._send_lock = waiter.lock()
-        self._event_lock: Any = waiter.lock()
-        self._state_lock = waiter.lock()
-        self._users = 0
-        self._closed = False
         self._owner = os.getpid()
-        self._foreign = False
         self._hung_up = False
-        # These count requests whose notification byte is not yet sent, responses not yet read (more than one
-        # after an interruption), and events taken whose notification byte is still on the socket.
-        self._unannounced = 0
-        self._unanswered = 0
-        self._unreceived = 0
         self._late: Callable[[bytes], object] | None = None
         """The callback that receives the response to an interrupted call.  See `call`."""
         _connections.add(self)
@@ -96,19 +80,9 @@ class Connection:
         return self._sock.fileno()
 
     @property
-    def closed(self) -> bool:
-        """True after close(), and in a forked child."""
-        return self._closed or self._foreign
-
-    @property
     def closed_here(self) -> bool:
         """True after close() in this process."""
         return self._closed and not self._foreign
-
-    @property
-    def is_broken(self) -> bool:
-        """True if the connection is closed, or if the daemon has closed it or exited."""
-        return self._closed or self._foreign or self._is_gone()
 
     @property
     def has_unanswered(self) -> bool:
@@ -138,8 +112,7 @@ class Connection:
                 if self._unanswered:
                     self._take_late()
                 self._late = late
-                with self._send_lock:
-                    self._post(parts, limit, answered=True, wait=True)
+                self._post(parts, limit, answered=True, wait=True)
                 return self._await_response()
         finally:
             self._leave()
@@ -169,54 +142,6 @@ class Connection:
             if self._late is not None:
                 self._late(response)
 
-    def send(
-        self, parts: Sequence[Buffer] | Buffer, *, limit: int = LIMIT_NORMAL, wait: bool = True
-    ) -> None:
-        """Send a request that has no response.  Raises the errors of `call`.
-
-        If `wait` is False and the socket is full, raise EAGAIN instead of blocking.
-        """
-        self._enter()
-        try:
-            with self._send_lock:
-                self._post(parts, limit, answered=False, wait=wait)
-        finally:
-            self._leave()
-
-    def _post(self, parts: Sequence[Buffer] | Buffer, limit: int, *, answered: bool, wait: bool) -> None:
-        ring = self._rings.request
-        try:
-            if ring.ref_count != 2:
-                raise self._gone()
-            level = ring.flow_level
-            if 0 < level <= limit:
-                raise IpcError(
-                    errno.EAGAIN,
-                    f"service {self.service!r} is not accepting requests (flow level {level}): "
-                    "its send queue is full or the membership is changing",
-                )
-            if not wait and not poll_now(self._sock.fileno(), select.POLLOUT) & select.POLLOUT:
-                raise IpcError(errno.EAGAIN, f"service {self.service!r} does not keep up with requests")
-            if not ring.write(parts):
-                raise IpcError(errno.EAGAIN, f"request ring of service {self.service!r} is full")
-        except RingError as error:
-            raise IpcError(error.errno or errno.EIO, str(error)) from None
-        self._unannounced += 1
-        self._unanswered += answered
-        self._announce()
-
-    def _announce(self) -> None:
-        """Send one notification byte per request.  The daemon reads the ring only when they arrive."""
-        while self._unannounced:
-            try:
-                self._unannounced -= self._sock.send(b"\0" * self._unannounced, socket.MSG_NOSIGNAL)
-            except BlockingIOError:
-                flags = deadline.poll(self.waiter, self._sock.fileno(), select.POLLOUT, ALIVE_CHECK_INTERVAL)
-                if flags & GONE_FLAGS:
-                    raise self._gone() from None
-            except OSError:
-                raise self._gone() from None
-
     def _await_response(self) -> bytes:
         ring = self._rings.response
         bound = deadline.current.get()
@@ -231,109 +156,23 @@ class Connection:
                     if response is None:
                         raise self._gone()
         except RingError as error:
-            raise IpcError(error.errno or errno.EIO, str(error)) from None
+            raise self._ring_failed(error) from None
         self._unanswered -= 1
         return response
-
-    # --- events -----------------------------------------------------------------------------------
-
-    def take_event(self) -> bytes | None:
-        """Return the next event, or None.  Call `acknowledge` after a run of events.
-
-        Raises IpcError with EBADF if closed, and with EBADMSG or EIDRM if the shared memory is corrupt.
-        """
-        self._enter()
-        try:
-            with self._event_lock:
-                event = self._rings.event.read()
-                if event is not None:
-                    self._unreceived += 1
-                return event
-        except RingError as error:
-            raise IpcError(error.errno or errno.EIO, str(error)) from None
-        finally:
-            self._leave()
-
-    def acknowledge(self, leave: int = 0) -> None:
-        """Read the notification bytes of handled events, so that only new events make the socket readable.
-
-        This waits for no lock, because the garbage collector may call it while this thread holds one.  The
-        next wait for an event reads what is left.
-        leave: the number of these bytes that stay on the socket.
-        """
-        self.check_usable()
-        if self._event_lock.acquire(blocking=False):
-            try:
-                self._enter()
-                try:
-                    if self._unreceived > leave:
-                        self._unreceived -= self._receive(self._unreceived - leave)
-                finally:
-                    self._leave()
-            finally:
-                self._event_lock.release()
-
-    def wait_event(self, timeout: float | None) -> bool:
-        """Wait up to `timeout` seconds (None: indefinitely) for an event.  Return False on timeout.
-
-        Raises IpcError with ENOTCONN if the daemon has exited and no events remain, and with EBADF if this
-        process closes the connection.
-        """
-        end = None if timeout is None else time.monotonic() + timeout
-        self._enter()
-        try:
-            flags = 0
-            while True:
-                with self._event_lock:
-                    if self._event_pending():
-                        return True
-                    if self._unreceived:
-                        self._unreceived -= self._receive(self._unreceived)
-                    elif flags:
-                        self._receive(1)  # a notification byte without an event would cause a busy loop
-                        flags = 0
-                        continue  # its event may have arrived just now
-                left = None if end is None else max(0.0, end - time.monotonic())
-                flags = deadline.poll(self.waiter, self._sock.fileno(), select.POLLIN, left)
-                self.check_usable()
-                if flags & GONE_FLAGS:
-                    if self._event_pending():
-                        return True
-                    raise self._gone()
-                if not flags:
-                    return False
-        finally:
-            self._leave()
-
-    def _event_pending(self) -> bool:
-        try:
-            return self._rings.event.pending() > 0
-        except RingError as error:
-            raise IpcError(error.errno or errno.EIO, str(error)) from None
-
-    def _receive(self, count: int) -> int:
-        try:
-            return len(self._sock.recv(count))
-        except OSError:
-            return 0
 
     # --- life cycle -------------------------------------------------------------------------------
 
     def close(self) -> None:
         """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
-        if self.closed:
+        if not self._enter_last():
             return
-        with self._state_lock:
-            if self._closed:
-                return
-            self._closed = True
+        try:
             self._hung_up = self._is_gone()
-            idle = self._users == 0
             # This wakes polling threads.  The descriptor stays open until its last user has finished.
             with contextlib.suppress(OSError):
                 self._sock.shutdown(socket.SHUT_RDWR)
-        if idle:
-            self._tear_down()
+        finally:
+            self._leave()
 
     @contextlib.contextmanager
     def pinned(self) -> Iterator[int]:
@@ -344,36 +183,20 @@ class Connection:
         finally:
             self._leave()
 
-    def _enter(self) -> None:
-        """Keep the descriptor and the rings open until `_leave`.  A context manager would cost more calls."""
-        # Check before locking, because another thread may have held the lock at the time of a fork.
+    def _unusable(self) -> IpcError:
         if self._foreign:
-            self.check_usable()
-        with self._state_lock:
-            if self._closed:
-                self.check_usable()
-            self._users += 1
-
-    def _leave(self) -> None:
-        with self._state_lock:
-            self._users -= 1
-            last = self._closed and self._users == 0
-        if last:
-            self._tear_down()
-
-    def check_usable(self) -> None:
-        """Raise IpcError (EBADF) if the connection is closed or was inherited through a fork."""
-        if self._foreign:
-            raise IpcError(
+            return IpcError(
                 errno.EBADF,
                 f"this connection to service {self.service!r} belongs to process {self._owner}: "
                 "open a new one after fork",
             )
-        if self._closed:
-            raise IpcError(errno.EBADF, f"this connection to service {self.service!r} is closed")
+        return IpcError(errno.EBADF, f"this connection to service {self.service!r} is closed")
 
-    def _is_gone(self) -> bool:
-        return bool(poll_now(self._sock.fileno(), 0) & GONE_FLAGS)
+    def _try_again(self, reason: str) -> IpcError:
+        return IpcError(errno.EAGAIN, f"service {self.service!r} {reason}")
+
+    def _ring_failed(self, error: RingError) -> IpcError:
+        return IpcError(error.errno or errno.EIO, str(error))
 
     def _gone(self) -> IpcError:
         if self._closed:
@@ -413,7 +236,7 @@ class Connection:
 
     def _abandon(self) -> None:
         """Close a forked child's copy of the descriptor, and leave the rings to the parent."""
-        self._foreign = True
+        self._disown()
         self._sock.close()
 
 
