@@ -367,6 +367,6 @@ def test_dropping_an_iterator_over_events_inside_a_call_does_not_deadlock(node):
         handle.join("dropped")
         events = handle.events(TIMEOUT)
         next(events)
-        with handle._connection._event_lock:
+        with handle._connection._call_lock, handle._connection._send_lock:
             events.close()
         assert not handle._connection.wait_event(0.0)

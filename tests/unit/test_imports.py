@@ -84,7 +84,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # The gateway passes many calls at once to the daemon, without the client library's layers.
     "aisexec_tools.gateway": {
         "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",
-        "aisexec_ipc.waiting",
+        "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.waiting",
     },
     # This command runs the simulator.
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
