@@ -13,6 +13,9 @@ from aisexec.totem.sequence import lte
 from aisexec.totem.timers import Timer
 from aisexec.totem.types import LOG_DEBUG
 
+JOIN_STRETCH_MAX = 4
+"""The factor by which the JOIN interval may grow. A node in a probe round must still hear several JOINs."""
+
 _TRIGGERS = {
     GatherReason.TOKEN_LOST_OPERATIONAL: Trigger.TOKEN_LOST,
     GatherReason.FAILED_TO_RECEIVE: Trigger.NOT_RECEIVING,
@@ -89,6 +92,20 @@ def schedule_join(core: Core) -> None:
         # The core has no random source, so derive the delay from the nodeid and the number of JOINs sent.
         mixed = (core.me * 2654435761 + core.stats.memb_join_tx * 40503) & 0xFFFF
         core.arm(Timer.SEND_JOIN, spread * mixed / 0x10000)
+
+
+def repeat_interval(core: Core) -> float:
+    """Return the seconds until a JOIN that has been repeated once is repeated again.
+
+    Early consensus decides some ticks after the token timeout. JOINs at the usual rate would meanwhile keep
+    the members of a large ring so busy that they form the new one late.
+    """
+    join = core.settings.join
+    if core.connectivity.probe is not None:
+        return core.connectivity.pace
+    if core.detector is None or core.failed:
+        return join
+    return min(max(join, core.detector.tick), JOIN_STRETCH_MAX * join)
 
 
 def send_join(core: Core) -> None:

@@ -16,7 +16,7 @@ from aisexec.totem._visit import reclaim_token, send_early, token_arrived
 from aisexec.totem.commit import acceptable, complete, enter_commit, has_abandoned, has_circled_twice
 from aisexec.totem.consensus import consensus_timeout, ignored_in_operational, process_join, stop_awaiting
 from aisexec.totem.core import Core, GatherReason, RingUser, State
-from aisexec.totem.gather import add_proc, enter_gather, schedule_join, send_join, send_leave
+from aisexec.totem.gather import add_proc, enter_gather, repeat_interval, schedule_join, send_join, send_leave
 from aisexec.totem.limits import (
     FRAME_SIZE_MAX,
     OVERSIZED_FRAMES_MAX,
@@ -508,8 +508,7 @@ def _on_hold_timeout(core: Core) -> None:
 def _on_join_timeout(core: Core) -> None:
     if dispatch(core, Input.JOIN_TIMEOUT):
         schedule_join(core)
-        probing = core.connectivity.probe is not None
-        core.arm(Timer.JOIN, core.connectivity.pace if probing else core.settings.join)
+        core.arm(Timer.JOIN, repeat_interval(core))
 
 
 def _on_send_join_timeout(core: Core) -> None:
