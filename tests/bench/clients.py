@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from aisexec_tools.bench.figures import BenchError
 from tests.bench.counts import CLIENTS, DAEMONS, GATEWAYS, Figures, Meter
 from tests.bench.plan import OURS
-from tests.bench.ring import CLIENT_NICE
+from tests.bench.ring import CLIENT_NICE, prefer
 from tests.bench.systems import TIMEOUT, System
 from tests.harness.inside import inside_namespace
 
@@ -71,7 +71,9 @@ def together(
 
 
 def _serve(system: System, client: Client, seconds: float, pipe: Connection) -> None:
+    os.setsid()
     os.setpriority(os.PRIO_PROCESS, 0, CLIENT_NICE)
+    prefer(os.getpid())
     with inside_namespace(system.network.hosts[client.node].name), contextlib.ExitStack() as stack:
         act = client.connect(system.address(client.node), stack)
         pipe.send(None)

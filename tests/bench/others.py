@@ -83,8 +83,8 @@ def send(act: Callable[[bytes], object], seconds: float) -> dict[str, float]:
 def read(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]:
     """Read for `seconds`. Return the count and the median age in milliseconds of the last 1000 messages."""
     count, ages, end = 0, [0.0], time.monotonic() + seconds
-    while (now := time.monotonic()) < end:
-        messages = act()
+    while time.monotonic() < end:
+        messages, now = act(), time.monotonic()
         count += len(messages)
         ages = [*ages, *(now - float(message) for message in messages)][-1000:]
     return {"count": count, "age": 1000 * statistics.median(ages)}

@@ -32,8 +32,9 @@ NATS_PORT, NATS_PEER_PORT = 4222, 6222
 REDIS_PORT = 6379
 LOOPBACK = "127.0.0.1"
 TIMEOUT = 60.0
-NICE = ("nice", "-n", str(CLIENT_NICE))
-"""Command prefix for all processes except the aisexec daemons, which use real-time priority."""
+_PREFER = f'[ ! -e /proc/self/autogroup ] || echo {CLIENT_NICE} > /proc/self/autogroup; exec "$@"'
+NICE = ("setsid", "nice", "-n", str(CLIENT_NICE), "sh", "-c", _PREFER, "sh")
+"""Command prefix for all processes except the aisexec daemons, which use real-time priority. See `prefer`."""
 SETTINGS = Settings(totem={"token": 1000, "token_coefficient": 0}, extra="ckpt {\n    durable: bench\n}\n")
 
 
