@@ -5,7 +5,7 @@ The decoder follows the type annotations, so untrusted input cannot choose which
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, lru_cache
@@ -15,8 +15,8 @@ from typing import Any, Final, NoReturn, get_args, get_origin, get_type_hints
 
 Converter = Callable[[Any], Any]
 
-MEMBERS_CACHED_MAX: Final = 64
-"""The number of values of each enumeration whose members are kept, because looking one up is slow."""
+CACHED_MAX: Final = 512
+"""How many results are kept for each enumeration and each tuple of integers, such as a node's votes."""
 
 
 def plain(value: Any) -> Any:
@@ -55,7 +55,7 @@ def _converter(kind: Any) -> Converter:
     if get_origin(kind) is tuple:
         return _tuple_converter(tuple, get_args(kind))
     if isinstance(kind, type) and issubclass(kind, Enum):
-        member = lru_cache(maxsize=MEMBERS_CACHED_MAX)(kind)
+        member = lru_cache(maxsize=CACHED_MAX)(kind)
         return lambda value: member(value) if type(value) in (int, str) else _refuse(kind)
     if hasattr(kind, "_fields"):
         return _tuple_converter(kind, get_type_hints(kind).values())
@@ -64,15 +64,14 @@ def _converter(kind: Any) -> Converter:
     return lambda value: _refuse(kind)
 
 
-def _tuple_converter(kind: Any, item_kinds: Iterable[Any]) -> Converter:
+def _tuple_converter(kind: Any, item_kinds: Collection[Any]) -> Converter:
     items = [_converter(one) for one in item_kinds]
 
-    def convert(value: Any) -> Any:
-        if not isinstance(value, list):
-            _refuse(kind)
-        return tuple.__new__(kind, [item(one) for item, one in zip(items, value, strict=True)])
+    def build(*values: Any) -> Any:
+        return tuple.__new__(kind, [item(one) for item, one in zip(items, values, strict=True)])
 
-    return convert
+    make = lru_cache(maxsize=CACHED_MAX, typed=True)(build) if set(item_kinds) == {int} else build
+    return lambda value: make(*value) if isinstance(value, list) else _refuse(kind)
 
 
 def _dataclass_converter(kind: Any) -> Converter:

@@ -433,7 +433,9 @@ class Ledger(Service):
         if self.release_140.is_needed:
             memory = facts.memory = memory._replace(charters=memory.charters._replace(is_doubted=True))
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
-        hello = Hello(self._status(), memory.shifted(-context.now), stopping_ms)
+        # No term waits for a member, and each member of a large ring would decode such waits from all others.
+        absent = tuple(one for one in memory.waits if one.nodeid not in facts.ring.members)
+        hello = Hello(self._status(), memory._replace(waits=absent).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
         if all(context.multicast([one]) for one in self.release_140.hellos(hello)):
             self._sent_status = hello.status
