@@ -204,6 +204,7 @@ def _serve(
         store_expected_votes=expected_votes_file.store,
         write_journal=journal.start,
         poll_journal=journal.poll,
+        journal_descriptor=journal.descriptor,
     )
     apply_scheduling(scheduling, log_main)
     if not is_private:

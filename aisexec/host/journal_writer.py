@@ -87,6 +87,10 @@ class JournalWriter:
         self._error = f"{self._files.path}: {error.strerror} ({error.errno})"
         os.eventfd_write(self._done, 1)
 
+    def descriptor(self) -> int:
+        """Return the descriptor that is readable when a step has completed, or -1 before the first step."""
+        return self._done
+
     def poll(self) -> None:
         """Call `on_done` if the running step has completed."""
         try:

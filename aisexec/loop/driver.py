@@ -65,6 +65,7 @@ class Driver:
         store_expected_votes: Callable[[int], str | None] = lambda votes: None,
         write_journal: Callable[[Step], None] = lambda step: None,
         poll_journal: Callable[[], None] = lambda: None,
+        journal_descriptor: Callable[[], int] = lambda: -1,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Create the executive and its runner.
@@ -74,6 +75,7 @@ class Driver:
         * `store_expected_votes` returns None or an error message.
         * `write_journal` starts a background write, which ends with a call of journal_written().
         * `poll_journal` makes that call at once if the write has finished.
+        * `journal_descriptor` returns a descriptor that is readable by then.
         """
         self._executive = executive = make_executive(self)
         self._transport = transport
@@ -82,6 +84,7 @@ class Driver:
         self.reopen_logs = reopen_logs
         self.store_expected_votes = store_expected_votes
         self.write_journal, self.poll_journal = write_journal, poll_journal
+        self.journal_descriptor = journal_descriptor
         self.report_membership = on_membership
         self._loop = loop = gevent.get_hub().loop
         self._garbage = garbage = garbage or Garbage()

@@ -7,6 +7,9 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     ValueError if the frame is not a token.
     """
 
+def may_wait_with(core: Core, frame: bytes) -> bool:
+    """Return whether `frame` is the next token of a lightly loaded ring that parks it and lacks nothing."""
+
 def send_early(core: Core, frame: bytes, reserve: int) -> bool:
     """Number and multicast all queued packets while the token in `frame` is delayed for more messages.
 

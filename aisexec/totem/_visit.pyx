@@ -49,6 +49,8 @@ cdef enum Verdict:
 cdef enum:
     # The parking count has one byte of the token's header.
     PARKING_MAX = 255
+    # A ring is lightly loaded up to this many frames for each member and rotation.
+    LIGHT_LOAD = 1
 
 cdef struct Visit:
     # The fields of the outgoing token.
@@ -175,6 +177,17 @@ cdef bint is_for_us_alone(CoreState core, bytes frame) except -1:
             and _others_are_idle(core, <const OrfTokenHead *>PyBytes_AS_STRING(frame)))
 
 
+cdef inline bint _parks(CoreState core) except -1:
+    return core.wide and core.state is OPERATIONAL and core.chosen.parks_token and 1 < len(core.memb) <= PARKING_MAX
+
+
+def may_wait_with(CoreState core not None, bytes frame not None):
+    cdef const OrfTokenHead *token = <const OrfTokenHead *>PyBytes_AS_STRING(frame)
+    return (_parks(core) and PyBytes_GET_SIZE(frame) == sizeof(OrfTokenHead) and is_token(frame)
+            and _classify(core, token) == DUE and token.aru == token.seq
+            and token.backlog <= LIGHT_LOAD * len(core.memb))
+
+
 def send_early(CoreState core not None, bytes frame not None, Py_ssize_t reserve):
     cdef const OrfTokenHead *token
     cdef FlowControl flow = core.flow
@@ -253,7 +266,7 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     cdef uint32_t early = _sent_early(core, came)
     cdef uint32_t last_aru, retrans_flg
     cdef int64_t queued
-    cdef bint parks = core.wide and not recovers and core.chosen.parks_token and 1 < len(core.memb) <= PARKING_MAX
+    cdef bint parks = _parks(core)
     cdef bint holding
     cdef list behind
     cdef Visit visit
@@ -343,7 +356,7 @@ cdef int _count_parking(CoreState core, const OrfTokenHead *came, const Visit *v
         return is_last_sender and not came.fcc  # a busy ring would fetch the token at once
     if not came.encapsulated or core.staging.staged or not _can_deliver_all(core, visit.seq):
         # After a synchronisation there is no last sender.
-        return is_last_sender or core.my_seq_unchanged > 1
+        return is_last_sender or core.expects_message or core.my_seq_unchanged > 1
     if came.encapsulated >= len(core.memb) and core.hold_cancels:
         return 1
     return came.encapsulated + 1

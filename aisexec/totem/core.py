@@ -164,6 +164,8 @@ class Core(CoreState):
         """The token_seq of the token with which `sent_early` messages were sent (`_visit.send_early`)."""
         self.token_held = False
         self.parking = 0
+        self.expects_message = False
+        """True if this node is likely to send next, so that the token had best be parked here."""
         self.hold_cancels = 0
         """The number of HOLD CANCEL frames received since the last token visit."""
         self.aru_count = 0

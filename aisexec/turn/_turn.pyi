@@ -44,12 +44,14 @@ class Turn:
         polling: ClientPolling,
         garbage: Collector,
         poll_journal: Callable[[], object],
+        journal_descriptor: Callable[[], int],
         start_journal_write: Callable[[WriteJournal], object],
         arm_timer: Callable[[float], object],
     ) -> None:
         """Create the turn with its callbacks.
 
         `poll_journal` hands a finished journal write to the executive, and `start_journal_write` starts one.
+        `journal_descriptor` returns a descriptor that is readable when the write has finished.
         `arm_timer(seconds)` schedules the next call of run(), replacing the one scheduled before.
         """
 

@@ -16,12 +16,13 @@ from aisexec_ipc._event_batch cimport EventBatch
 from aisexec_ipc._histogram cimport Histogram
 
 from aisexec.turn.pacing import (
-    QUERY_WINDOW, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TENTATIVE_MAX)
+    CLIENT_WAIT, DISK_IN_USE, DISK_WAIT, QUERY_WINDOW, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX,
+    STREAM_MIN, TENTATIVE_MAX, WAITS_OF_A_ROTATION_MAX)
 from aisexec.turn.slow_readers import BEHIND
 from aisexec.turn.starvation import CHECK_INTERVAL
 from aisexec.net.limits import TURN_MAX, TURN_WAIT
 from aisexec.node.effects import Respond
-from aisexec.totem._visit import send_early
+from aisexec.totem._visit import may_wait_with, send_early
 from aisexec.totem.core import State
 from aisexec.totem.types import Broadcast, Broadcasts, Unicast
 
@@ -48,6 +49,28 @@ cdef double _reply_max = REPLY_MAX
 cdef double _turn_max = TURN_MAX
 cdef double _tentative_max = TENTATIVE_MAX
 cdef double _turn_wait = TURN_WAIT
+cdef double _client_wait = CLIENT_WAIT
+cdef double _disk_wait = DISK_WAIT
+cdef double _disk_in_use = DISK_IN_USE
+cdef double _waits_max = WAITS_OF_A_ROTATION_MAX
+
+
+cdef struct Backoff:
+    # Consecutive waits that were in vain, and how many waits to skip because of them.
+    int misses
+    long skips_left
+
+
+cdef inline bint is_skipped(Backoff *backoff) noexcept:
+    if not backoff.skips_left:
+        return False
+    backoff.skips_left -= 1
+    return True
+
+
+cdef inline void note_wait(Backoff *backoff, bint paid) noexcept:
+    backoff.misses = 0 if paid else min(backoff.misses + 1, _misses_max)
+    backoff.skips_left = (1 << backoff.misses) - 1
 
 
 cdef class Turn:
@@ -58,6 +81,7 @@ cdef class Turn:
     cdef Timing timing
     cdef object polling
     cdef object poll_journal
+    cdef object journal_descriptor
     cdef object start_journal_write
     # When requests were last taken at a visit, and whether they were a stream, which makes listening
     # pointless.
@@ -78,9 +102,15 @@ cdef class Turn:
     cdef Py_ssize_t place
     # True if clients got a response or event since they were last listened to.
     cdef bint answered
-    # Consecutive waits between visits that brought no request, and how many waits to skip because of them.
-    cdef int empty_waits
-    cdef long skips_left
+    # For the waits between visits, and for those with the token.
+    cdef Backoff listening, client_waits, disk_waits
+    # True if the last of the frames is a token with which this node may wait for its next message.
+    cdef bint may_linger
+    # When the last journal write began.
+    cdef double written_at
+    # When a client's request last had its first result, and the total number of requests at that time.
+    cdef double answered_at
+    cdef long long requests_at_answer
     # True if the last visit was already full, so that clients are polled after the token has left.
     cdef bint later
     # When busy clients are next checked for CPU starvation, and the result of the last check.
@@ -93,7 +123,7 @@ cdef class Turn:
 
     def __init__(self, executive, FrameTransport transport not None, Clients clients not None,
                  Environment environment not None, Timing timing not None, polling, garbage, poll_journal,
-                 start_journal_write, arm_timer):
+                 journal_descriptor, start_journal_write, arm_timer):
         totem = executive.totem
         self.executive = executive
         self.transport = transport
@@ -102,6 +132,7 @@ cdef class Turn:
         self.timing = timing
         self.polling = polling
         self.poll_journal = poll_journal
+        self.journal_descriptor = journal_descriptor
         self.start_journal_write = start_journal_write
         self.token_hold = TokenHold()
         self.garbage = garbage
@@ -111,7 +142,7 @@ cdef class Turn:
         self.frames = []
         self.arm_timer = arm_timer
         self.timer_at = INFINITY
-        self.queried_at = -INFINITY
+        self.queried_at = self.written_at = self.answered_at = -INFINITY
 
     @property
     def unfinished(self):
@@ -213,6 +244,11 @@ cdef class Turn:
             deliver_due(self.core)
         if not self.core.wide and not self.deliver_before_token(now):
             return C_EFFECTS
+        if self.may_linger:
+            self.may_linger = False
+            if not self.linger(now):
+                return C_EFFECTS
+            now = self.executive.now
         while self.place < len(self.frames):
             self.place = receive_frames(self.core, self.frames, self.place, now)
             if not self.send():
@@ -227,7 +263,7 @@ cdef class Turn:
     cdef bint deliver_before_token(self, double now) except -1:
         """Deliver a single message to clients before forwarding the token, as corosync does.
 
-        This applies to rings with corosync nodes. Return False if other effects are pending.
+        This applies to rings with corosync nodes, and to `linger`. Return False if other effects are pending.
         """
         cdef Py_ssize_t last = len(self.frames) - 1
         if self.place or not 0 < last <= _single_max or not contains_token(self.frames[last:]):
@@ -268,8 +304,7 @@ cdef class Turn:
         if not self.send() or not self.send_to_clients():
             return C_EFFECTS
         self.clients.announce()
-        if (writing := self.executive.take_journal_step()) is not None:
-            self.start_journal_write(writing)
+        self.write_journal()
         if self.timing.over():
             self.visits += 1
             if self.visits % VISITS_PER_GC_CHECK == 0:
@@ -283,6 +318,53 @@ cdef class Turn:
             return C_CLIENTS
         return C_TIMER if self.executive.next_due() <= self.executive.now else C_QUIET
 
+    cdef int write_journal(self) except -1:
+        if (writing := self.executive.take_journal_step()) is not None:
+            self.start_journal_write(writing)
+            self.written_at = self.environment.now()
+        return 0
+
+    # Waiting with the token.
+
+    cdef bint linger(self, double now) except -1:
+        """Keep the token for a message that this node is about to have (see aisexec.turn.pacing).
+
+        Return False if other effects are pending.
+        """
+        cdef double until = now + _waits_max / len(self.core.memb)
+        if not self.deliver_before_token(now):
+            return False
+        if self.place != len(self.frames) - 1 or self.core.sent_early or self.core.token_callback_wanted:
+            return True
+        self.write_journal()
+        if now - self.answered_at < _client_wait and not self.has_message():
+            self.wait_for_client(min(until, self.answered_at + _client_wait))
+        if now - self.written_at < _disk_wait and not self.has_message() and self.polling.is_disk_awaited():
+            self.wait_for_disk(min(until, self.written_at + _disk_wait))
+        return True
+
+    cdef bint has_message(self) except -1:
+        return bool(self.core.send_queue or self.core.staging.staged)
+
+    cdef int wait_for_client(self, double until) except -1:
+        cdef double left = until - self.environment.now()
+        if left > 0 and not is_skipped(&self.client_waits):
+            if self.clients.wait(left, -1):
+                self.take_requests(self.environment.now())
+            note_wait(&self.client_waits, self.has_message())
+        self.core.expects_message = not self.has_message()
+        return 0
+
+    cdef int wait_for_disk(self, double until) except -1:
+        cdef double left = until - self.environment.now()
+        if left > 0 and not is_skipped(&self.disk_waits):
+            note_wait(&self.disk_waits, self.environment.wait(self.journal_descriptor(), -1, left))
+        if self.environment.journal_done:
+            self.poll_journal()
+        if self.clients.call():
+            self.take_requests(self.environment.now())
+        return 0
+
     # Clients.
 
     cdef bint send_to_clients(self) except -1:
@@ -293,6 +375,9 @@ cdef class Turn:
         if not self.only_for_clients():
             return False
         self.answered = True
+        if self.requests_at_answer != self.clients.requests.taken:
+            self.requests_at_answer = self.clients.requests.taken
+            self.answered_at = self.environment.now()
         self.clients.carry_out(self.executive.take_client_effects())
         return True
 
@@ -305,6 +390,11 @@ cdef class Turn:
     cdef int token_came(self, double now) except -1:
         """Take the clients' requests, so that they are sent with the token that has just arrived."""
         self.timing.token_came(now)
+        self.core.expects_message = False
+        self.may_linger = ((now - self.written_at < _disk_in_use or now - self.answered_at < _client_wait)
+                           and may_wait_with(self.core, (<tuple>self.frames[len(self.frames) - 1])[0]))
+        if self.may_linger:
+            self.core.token_held = False  # a new message need not request it
         if self.environment.journal_done:
             self.poll_journal()  # the resulting messages are sent with this token
         if self.clients.queued_bytes() > _behind:
@@ -393,21 +483,17 @@ cdef class Turn:
         """
         cdef bint called
         self.answered = False
-        if self.skips_left and not self.has_querying_client():
-            self.skips_left -= 1
+        if not self.has_querying_client() and is_skipped(&self.listening):
             return True
         if self.core.send_queue or self.core.staging.firm or self.streams:
             return True
         self.timing.sleeps()
         called = self.clients.wait(_turn_wait, self.transport.descriptor)
         self.timing.wakes()
+        note_wait(&self.listening, called)
         if called:
-            self.empty_waits = 0
             self.clients.take(self.environment.now())
             self.note_queries()
-        else:
-            self.empty_waits = min(self.empty_waits + 1, _misses_max)
-            self.skips_left = (1 << self.empty_waits) - 1
         return not self.clients.want_more()
 
     cdef int wait_for_tentative(self, bytes token, double now) except -1:

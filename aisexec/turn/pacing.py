@@ -9,6 +9,10 @@ Request-reply: a client that sends each message when it has received the previou
 and waits a whole rotation. Its node therefore multicasts and delivers the message early
 (`totem._visit.send_early`) and holds the token for the next one. It does so only if that usually comes soon
 and no other node has anything to send (`turn._token_hold`).
+
+Expected messages: on a lightly loaded ring, a node that has nothing to send keeps the token if a commit waits
+for its disk, or if it has just answered a client. Passing it on would cost a rotation and a HOLD CANCEL.
+Waits that are in vain back off, so a slow disk or client soon delays nothing (`Turn.linger`).
 """
 
 from __future__ import annotations
@@ -58,6 +62,21 @@ HOLD_SHARE: Final = 2.0
 HOLD_MIN: Final = 0.001
 HOLD_MAX: Final = 0.002
 """The lower and upper limit, in seconds, on how long the token may be held for request-reply clients."""
+
+CLIENT_WAIT: Final = 0.0006
+"""The token waits for a client's next message until this many seconds after its answer."""
+
+DISK_WAIT: Final = 0.002
+"""The token waits for the disk until this many seconds after the write has begun."""
+
+WAITS_OF_A_ROTATION_MAX: Final = 0.005
+"""The maximum seconds that all members together wait for expected messages in one rotation."""
+
+DISK_IN_USE: Final = 0.01
+"""For this many seconds after a journal write, messages are delivered before the token is passed on.
+
+Only the delivery shows whether they cause another write, for which the token should wait.
+"""
 
 TENTATIVE_MAX: Final = 0.001
 """The seconds for which clients may keep cancelling tentative messages, as in a loop of unlock and relock,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from aisexec.node.executive import Executive
+from aisexec.services.durable.engine import Durable
 from aisexec.turn._environment import Environment
 from aisexec.turn.callers import Caller, Callers
 from aisexec.turn.pacing import pause
@@ -21,6 +22,7 @@ class ClientPolling:
 
     def __init__(self, executive: Executive, server: Server, environment: Environment) -> None:
         self._executive = executive
+        self._durable = executive.services.get(Durable.id)
         self._server = server
         self._environment = environment
         self._slow_readers = SlowReaders()
@@ -91,6 +93,10 @@ class ClientPolling:
         if wait:
             self._environment.pause(wait)
         return wait > 0
+
+    def is_disk_awaited(self) -> bool:
+        """Return whether a commit waits for the progress of this node's disk."""
+        return isinstance(self._durable, Durable) and self._durable.awaits_own_disk
 
     def take_requests(self) -> int:
         """Have the server take requests of any kind until the visit is full. Return their number."""

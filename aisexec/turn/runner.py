@@ -67,6 +67,9 @@ class Host(Protocol):
     def poll_journal(self) -> object:
         """Pass a finished journal write to the runner, if there is one."""
 
+    def journal_descriptor(self) -> int:
+        """Return a descriptor that is readable when the running journal write has finished."""
+
     def failed(self, error: Exception) -> object:
         """Handle an internal error, after which the executive cannot continue."""
 
@@ -102,6 +105,7 @@ class Runner:
             self.polling,
             garbage,
             self._poll_journal,
+            host.journal_descriptor,
             host.carry_out,
             self._arm_timer,
         )

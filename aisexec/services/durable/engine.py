@@ -71,6 +71,8 @@ class Durable(Service):
         self._sync_sent = False
         self._unsent_progress: DiskProgress | None = None
         """Disk progress that has not been multicast yet."""
+        self._redundant_at: tuple[int, bytes] | None = None
+        """The commit position that makes the last multicast of disk progress needless, and that message."""
         self._last_warning = ""
         self.reported_wait = "", ""
         """The arguments of `describe_wait` that go with AWAITED_KEY. Both are empty if nothing is awaited."""
@@ -151,6 +153,12 @@ class Durable(Service):
     def stored(self) -> int:
         """Position of the last committed change."""
         return self._agreement.stored
+
+    @property
+    def awaits_own_disk(self) -> bool:
+        """True if this node is writing changes that are not committed yet."""
+        agreement = self._agreement
+        return agreement.position > agreement.stored and self._writer.is_behind
 
     def changed(self) -> int:
         """Count a durable change that the owner has applied and written to the journal. Return its position.
@@ -280,12 +288,20 @@ class Durable(Service):
         if saved is None or not self._synchronised:
             return
         known = agreement.saved.get(self.context.nodeid)
-        if known is not None and saved[::2] == known[::2] and saved.position <= agreement.stored:
+        is_only_position = known is not None and saved[::2] == known[::2]
+        if is_only_position and saved.position <= agreement.stored:
             self._unsent_progress = None  # no client is waiting for it
-        elif self.context.multicast([codec.pack_saved(self._ring_seq, saved)]):
+        elif self.context.multicast([message := codec.pack_saved(self._ring_seq, saved)]):
             self._unsent_progress = None
+            self._redundant_at = (saved.position, message) if is_only_position else None
         else:
             self.context.want_token()
+
+    def _cancel_progress(self) -> None:
+        """Take back disk progress that still waits for the token, if other disks have committed as much."""
+        if self._redundant_at is not None and self._redundant_at[0] <= self._agreement.stored:
+            self.context.cancel_multicast([self._redundant_at[1]])
+            self._redundant_at = None
 
     @property
     def wants_token(self) -> bool:
@@ -323,6 +339,7 @@ class Durable(Service):
         if not self._writer.members_recorded:
             self._check_members_recorded()
         if agreement.stored > before:
+            self._cancel_progress()
             for owner in self._owners:
                 owner.on_committed()
 
@@ -387,7 +404,7 @@ class Durable(Service):
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         self._ring_seq = ring_id.seq
-        self._status_in_flight = 0
+        self._status_in_flight, self._redundant_at = 0, None
         self._statuses, self._sync_sent, self._unsent_progress, self._sent_status = {}, False, None, None
         self._pause_retention()
 

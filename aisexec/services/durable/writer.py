@@ -123,6 +123,11 @@ class Writer:
         return 0 if self._journal is None else self._journal.bytes_waiting
 
     @property
+    def is_behind(self) -> bool:
+        """True while a disk step is in flight and progress remains to be reported."""
+        return self._busy and bool(self._progress_queue)
+
+    @property
     def is_compared(self) -> bool:
         """True if the journal has caught up with the owners, so that a change may be written as a patch."""
         return self.writes and self._comparing is None

@@ -45,6 +45,7 @@ from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from aisexec_tools.sim.cluster.releases import CorosyncExecutive, corosync_services, own_files
 from aisexec_tools.sim.cluster.sizes import sizes
+from aisexec_tools.sim.cluster.sockets import JOURNAL
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
 from aisexec_tools.sim.cluster.watchdog import BOOT_TIME, SimulatedWatchdog
 from aisexec_tools.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
@@ -126,7 +127,7 @@ class Node:
         """True while the node is shutting down cleanly."""
         self.programs_end_timeout: float | None = PROGRAMS_END_TIMEOUT
         """With None, the node waits for as long as in production."""
-        self._starts_again = False
+        self._starts_again = self._waits_for_journal = False
         self._away: float | None = None
         self.synchronised_since = 0.0
         self._lingers_until = 0.0
@@ -448,13 +449,20 @@ class Node:
     def _journal_written(self, incarnation: Incarnation, error: str | None) -> None:
         if self.up and self.incarnation == incarnation:
             self._journal_results = [error]
-            self.environment.journal_done = True
+            self.environment.journal_done = self.process.sockets.journal_done = True
+            if self._waits_for_journal:
+                self.process.advance()
             self.later(NOTICED_AFTER, lambda: self.process.do(self.poll_journal))
+
+    def journal_descriptor(self) -> int:
+        """Return the descriptor on which a token visit is about to wait for the journal."""
+        self._waits_for_journal = True
+        return JOURNAL
 
     def poll_journal(self) -> None:
         """Report a completed journal write. The event loop or the next token visit calls this."""
         written, self._journal_results = self._journal_results, []
-        self.environment.journal_done = False
+        self.environment.journal_done = self.process.sockets.journal_done = self._waits_for_journal = False
         for error in written:
             self.runner.journal_written(error)
 

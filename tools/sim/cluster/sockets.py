@@ -11,6 +11,9 @@ OUT: Final = 0x004
 HUNG_UP: Final = 0x2010
 """EPOLLHUP and EPOLLRDHUP."""
 
+JOURNAL: Final = -2
+"""The descriptor that signals the end of a journal write."""
+
 
 class Socket:
     """The daemon's end of a client socket. Each byte announces one request; its value is irrelevant."""
@@ -80,6 +83,7 @@ class Sockets:
         self.by_fd: dict[int, Socket] = {}
         self.calling: dict[int, None] = {}
         """The descriptors with announcements or a hang-up, in order of arrival."""
+        self.journal_done = False
         self.has_room = False
         """True if some client may have read events since the last poll."""
         self.wake = ready
@@ -109,6 +113,8 @@ class Sockets:
 
     def is_readable(self, poll: int) -> bool:
         """Return True if the poll set has events."""
+        if poll == JOURNAL:
+            return self.journal_done
         found = self._polls[poll]
         return (bool(self.calling) and any(True for _ in found.events())) or any(True for _ in found.room())
 
