@@ -355,6 +355,8 @@ cdef int _count_parking(CoreState core, const OrfTokenHead *came, const Visit *v
     if visit.sent:
         return is_last_sender and not came.fcc  # a busy ring would fetch the token at once
     if not came.encapsulated or core.staging.staged or not _can_deliver_all(core, visit.seq):
+        if core.token_held:
+            return 0  # a member does not park, so seqno_unchanged_const has decided
         # After a synchronisation there is no last sender.
         return is_last_sender or core.expects_message or core.my_seq_unchanged > 1
     if came.encapsulated >= len(core.memb) and core.hold_cancels:

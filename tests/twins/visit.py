@@ -182,7 +182,8 @@ def _count_parking(core: Core, visit: Visit) -> int:
         return int(is_last_sender and not visit.token.fcc)
     deliverable = core.regular_q.ordered(core.my_high_delivered, visit.seq, True, core.safe_aru)
     if not count or core.staging.staged or len(deliverable) != distance(core.my_high_delivered, visit.seq):
-        return int(is_last_sender or core.expects_message or core.my_seq_unchanged > 1)
+        asks = is_last_sender or core.expects_message or core.my_seq_unchanged > 1
+        return int(asks and not core.token_held)
     return 1 if count >= len(core.memb) and core.hold_cancels else count + 1
 
 

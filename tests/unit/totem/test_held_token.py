@@ -19,9 +19,11 @@ REPRESENTATIVE = 1
 class Ring:
     """An idle ring of three nodes on a network without latency."""
 
-    def __init__(self, *, aisexec_members: bool = True) -> None:
+    def __init__(self, *, aisexec_members: bool = True, parking: tuple[int, ...] = ()) -> None:
         self.uppers = {node: Upper() for node in NODES}
-        self.nodes = {node: Totem(Settings(), node, 0, self.uppers[node]) for node in NODES}
+        self.nodes = {
+            node: Totem(Settings(parks_token=node in parking), node, 0, self.uppers[node]) for node in NODES
+        }
         self.flights: deque[tuple[int, bytes]] = deque()
         self.deaf: set[int] = set()
         self.now = 0.0
@@ -119,9 +121,10 @@ def test_representative_holds_the_token_on_a_ring_with_corosync() -> None:
         assert ring.hold_cancels() == number + 1
 
 
-def test_message_sent_with_a_reclaimed_token_is_not_safe_before_all_have_it() -> None:
+@pytest.mark.parametrize("parking", [(), NODES])
+def test_message_sent_with_a_reclaimed_token_is_not_safe_before_all_have_it(parking: tuple[int, ...]) -> None:
     """A reclaimed token looks as if it had completed a rotation, but has not."""
-    ring = Ring()
+    ring = Ring(parking=parking)
     ring.send(2, b"first")
     ring.run_until_idle()
     ring.deaf = {3}
@@ -146,3 +149,51 @@ def test_hold_cancel_does_not_retransmit_a_reclaimed_token() -> None:
     holder.receive([(ask, "sender")] * 2, ring.now)
     sent = [effect for effect in holder.take_effects() if isinstance(effect, Unicast)]
     assert [effect.nodeid for effect in sent] == [2]
+
+
+def passes_until_idle(ring: Ring, sender: int, text: bytes, *, safe: bool = False) -> int:
+    """Send a message, and return how often the token passes node 1 until it is held again."""
+    stats, now = ring.nodes[1].stats, ring.now
+    before = stats.orf_token_rx
+    ring.send(sender, text, safe=safe)
+    ring.run_until_idle()
+    assert (ring.delivered_at(text), ring.holders(), ring.now) == (list(NODES), [sender], now)
+    return stats.orf_token_rx - before
+
+
+@pytest.mark.parametrize(("safe", "rotations"), [(False, 1), (True, 2)])
+def test_token_is_parked_as_soon_as_all_have_delivered(safe: bool, rotations: int) -> None:
+    ring = Ring(parking=NODES)
+    for sender in (3, 2):
+        passes_until_idle(ring, sender, b"fetches %d" % sender, safe=safe)
+        assert passes_until_idle(ring, sender, b"again %d" % sender, safe=safe) == rotations
+
+
+@pytest.mark.parametrize("parking", [(1, 2), (2, 3), (2,)])
+def test_member_that_counts_rotations_prevents_parking(parking: tuple[int, ...]) -> None:
+    """Release 1.4.0 clears the parking count, and so does a node with a configured seqno_unchanged_const."""
+    ring = Ring(parking=parking)
+    for number, sender in enumerate((2, 3, 1, 1, 2)):
+        assert passes_until_idle(ring, sender, b"%d" % number) > Settings().seqno_unchanged_const
+
+
+def test_parked_token_makes_one_rotation_for_each_hold_time() -> None:
+    ring = Ring(parking=NODES)
+    passes_until_idle(ring, 2, b"once")
+    stats, holds = ring.nodes[1].stats, 2 * Settings().seqno_unchanged_const
+    before, until = stats.orf_token_rx, ring.now + (holds - 0.5) * Settings().hold
+    ring.run_until(lambda: ring.now >= until)
+    ring.run_until_idle()
+    assert (stats.orf_token_rx - before, ring.holders()) == (holds, [2])
+    assert stats.memb_merge_detect_tx >= holds // 2
+
+
+def test_token_that_is_lost_on_its_way_to_be_parked_is_soon_retransmitted() -> None:
+    ring = Ring(parking=NODES)
+    passes_until_idle(ring, 1, b"first")
+    began = ring.now
+    ring.send(1, b"second")
+    ring.run_until(lambda: [(to, frame[3]) for to, frame in ring.flights] == [(3, wire.FrameType.ORF_TOKEN)])
+    ring.flights.clear()
+    ring.run_until_idle()
+    assert 0 < ring.now - began < 0.05
