@@ -326,7 +326,7 @@ class Service:
         return {}
 
     def take_pipelines(self) -> Mapping[int, Pipeline]:
-        """Return the clients that have made calls since the last time, if events answer these calls."""
+        """Return the clients that have made calls since the last time, if responses do not count these."""
         return {}
 
     def restore(self) -> None:

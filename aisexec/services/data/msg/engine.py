@@ -25,7 +25,7 @@ from aisexec.config.types.options import ExecutiveOptions
 from aisexec.services.base.exchange import STATE_HEAD, Origin
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
-from aisexec.services.base.service import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.base.service import AnomalyError, Client, Context, Message, Pipeline, Request, Service
 from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.msg import codec
 from aisexec.services.data.msg.capacity import Capacity
@@ -145,6 +145,11 @@ class Msg(Service):
 
     def requests(self) -> Mapping[int, Request]:
         return {**self.calls.handlers(), **self._work_calls.handlers()}
+
+    def take_pipelines(self) -> Mapping[int, Pipeline]:
+        """Count no calls for waiting connections, or the token would wait for one reader as if for two."""
+        waiters, self.calls.waiters = self.calls.waiters, {}
+        return waiters
 
     def on_connected(self, client: Client) -> None:
         self.calls.connected(client)

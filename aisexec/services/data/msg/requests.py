@@ -8,7 +8,7 @@ from typing import NamedTuple
 from aisexec.services.base.calls import request_table, requested_name, with_client_state
 from aisexec.services.base.outbox import Outbox
 from aisexec.services.base.serials import Key
-from aisexec.services.base.service import Client, Context, Request
+from aisexec.services.base.service import Client, Context, Pipeline, Request
 from aisexec.services.base.tickets import BlockedCall, Tickets
 from aisexec.services.data.msg.codec import Function, pack_operation, pack_send
 from aisexec.services.data.msg.connection import Connection, Opened
@@ -128,6 +128,8 @@ class Requests:
         self.safe = False
         """True with `guarantee: safe`: a send is acknowledged only when all members have the message."""
         self.connections: dict[int, Connection] = {}
+        self.waiters: dict[int, Pipeline] = {}
+        """The connections that have waited for a ticket. They only continue calls of other connections."""
         self._tickets = Tickets[BlockedCall](context)
         self.reading = Reading(
             context, outbox, self._tickets, lambda serial: table.opened.get(Key(context.nodeid, serial))
@@ -198,6 +200,7 @@ class Requests:
         """Close a departed client's queues and cancel its waiting calls."""
         conn = self.connections.pop(client.id)
         conn.behind.clear()
+        self.waiters.pop(client.id, None)
         self._drop_call(self._tickets.on_disconnect(client.id))
         self.reading.end_held(lambda held: held.client == client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):
@@ -613,6 +616,8 @@ class Requests:
 
     def _on_wait(self, conn: Connection, message: bytes) -> None:
         _, _, ticket = _wait_head(message)
+        if conn.client.id not in self.waiters:
+            self.waiters[conn.client.id] = Pipeline(conn.client.pid)
         call = self._tickets.claim(conn.client, ticket)
         if call is None:
             self._context.respond(conn.client.id, received(MsgRequest.WAIT, CsError.NOT_EXIST))

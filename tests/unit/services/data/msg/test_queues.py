@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
+from aisexec.services.base.service import Pipeline
 from aisexec.services.data.msg.limits import MSG_CALLS_MAX
+from aisexec.turn.callers import Callers
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import msg
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -260,3 +264,17 @@ def test_get_many_gives_a_ticket_only_if_it_may_wait(timeout: bytes) -> None:
     answers = [reader.call(wait_request(ticket)) for ticket in tickets]
     answers += msg.split_responses(reader.call(request))
     assert list(map(received, answers)) == [(OK, b"a"), (OK, b"b")]
+
+
+def test_token_does_not_wait_for_one_reader_with_its_two_connections() -> None:
+    node = Node(1)
+    Ring(node)
+    reader, delays = FakeClient(node), count()
+    waiter, callers = FakeClient(node, reader.client.pid), Callers(lambda pid: next(delays))
+    assert reader.open() == OK
+    for now in range(4):
+        ticket = msg.MSG_RECEIVED_RESPONSE.unpack(reader.call(get_request(1, SECOND))).ticket
+        assert reader.put(b"a") == OK
+        assert received(waiter.call(wait_request(ticket))) == (OK, b"a")
+        answered = {one.client.id: Pipeline(one.client.pid, depth=1) for one in (reader, waiter)}
+        assert not callers.look({**answered, **node.msg.take_pipelines()}, now / 50)
