@@ -45,9 +45,9 @@ def acceptable(core: Core, token: wire.CommitToken) -> bool:
 def has_abandoned(core: Core, join: wire.Join) -> bool:
     """Return whether a JOIN in COMMIT or RECOVERY shows that its sender has given up the new ring.
 
-    A member that has not had the commit token still sends its old ring's number, and its lists only grow. If
-    they have a new node, or have a member as failed, it has moved on since it agreed and will drop the token.
-    corosync then waits for the token timeout. In a probe round, the lists can also shrink.
+    A member that has not had the commit token still sends its old ring's number. If it leaves, or has
+    learned of a new node since it agreed, it will drop the token, and corosync waits for the token timeout.
+    Its failed list proves nothing, because a node in a probe round takes that back when the token arrives.
     """
     if join.system_from not in core.new_memb:
         return False
@@ -55,8 +55,7 @@ def has_abandoned(core: Core, join: wire.Join) -> bool:
         return True
     if core.state is not State.COMMIT or core.connectivity.suspected:
         return False
-    new = set(join.proc).difference(join.failed, core.proc, core.failed)
-    return bool(new) or not set(join.failed).isdisjoint(core.new_memb)
+    return join.leave or bool(set(join.proc).difference(join.failed, core.proc, core.failed))
 
 
 def enter_commit(core: Core, token: wire.CommitToken) -> None:
