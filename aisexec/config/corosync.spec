@@ -111,6 +111,7 @@ downcheck = u32(default=1000, unit=ms, change=live)
 # Number of token rotations without receiving an expected message, after which a new membership is formed.
 fail_recv_const = u32(default=2500, unit=rotations, change=live)
 # Number of idle token rotations after which the token is held.
+# If it is not set and all nodes run aisexec, the token is held as soon as no node needs it.
 seqno_unchanged_const = u32(default=30, unit=rotations, change=live)
 # Number of missed heartbeats after which the token counts as lost. 0 disables heartbeat detection.
 heartbeat_failures_allowed = u32(default=0, change=live)
