@@ -9,9 +9,9 @@ from aisexec.services.base.messages import BARRIER, GROUP_SYNC
 from aisexec.totem import wire
 from aisexec.totem.core import State
 from aisexec_tools.sim.cluster.history import Regular
-from aisexec_tools.sim.cluster.run import run
+from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
-from tests.harness.simulated import FAST, formed
+from tests.harness.simulated import EVENTS_MAX, FAST, formed
 
 ALL = (1, 2, 3, 4)
 LONG = replace(FAST, token=22.5, consensus=27.0, token_retransmit=5.3, hold=0.2, join=0.05)
@@ -90,6 +90,28 @@ def test_new_ring_is_synchronised_with_four_barriers():
         cluster.settle([1, 2, 3])
     sent = [call.args[1][0] for call in submit.call_args_list if call.args[0] == GROUP_SYNC]
     assert [len(message) for message in sent[1:]] == [BARRIER.size] * 4
+
+
+@pytest.mark.tier("ci")
+def test_few_joins_are_sent_while_early_consensus_collects_evidence():
+    plan = parse("""
+        seed 1
+        nodes 1 2 3
+        quorum provider=1
+        timeouts token=22.5 consensus=27 token_retransmit=5.3 hold=4.2 join=0.05 early_consensus=1
+        heal 30
+        0 start 1
+        0 start 2
+        0 start 3
+        3 crash 3
+    """)
+    network = Simulation(plan, trace=False).network
+    network.run(3, EVENTS_MAX)
+    totem = network.nodes[1].executive.totem
+    before = totem.stats.memb_join_tx
+    network.run(27, EVENTS_MAX)
+    assert totem.members == (1, 2)
+    assert totem.stats.memb_join_tx - before <= 10  # one every 50 ms would be about 20
 
 
 @pytest.mark.tier("all")
