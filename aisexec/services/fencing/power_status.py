@@ -1,8 +1,8 @@
 """Shortens the failover from a node that its fence device reports as powered off.
 
-Such a node cannot answer Totem, return with its services or fence its peer. So the consensus timeout, the wait
-for a separate lease and `fence_delay` serve no purpose. The report is no proof: it may be obtained outside a
-term, and the node may boot right after it. A term fences the node as it fences any other.
+Such a node cannot answer Totem, return with its services or fence its peer. So the consensus timeout, the
+wait for a separate lease and `fence_delay` serve no purpose. The report is no proof: it may be obtained
+outside a term, and the node may boot right after it. A term fences the node as it fences any other.
 """
 
 from __future__ import annotations

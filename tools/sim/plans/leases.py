@@ -1,38 +1,18 @@
-"""The profile `leases`: a ring that drops a silent node early, with a separate and longer lease.
-
-Every other seed has only short outages of single nodes, which the checker "short outages" judges. The others
-are plans of the profiles in BORROWED, which test everything else with these timeouts.
-"""
+"""The profile `leases`: short outages of single nodes, under the timeouts that `aisctl init` writes."""
 
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 from typing import Final
 
-from aisexec.config.types.lease_length import lease_length
 from aisexec_tools.sim.checkers.short_outages import RETURN_TIME
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.step import Step
 
-BORROWED: Final = ("amf", "lck", "world", "amf", "lck")
-
 TIMEOUTS: Final = {
-    "token": 2.0, "consensus": 2.4, "token_retransmit": 0.476, "hold": 0.37, "seqno_unchanged_const": 3.0,
-    "early_consensus": 1.0, "early_token": 1.0, "lease": 6.5,
+    "token": 2.5, "consensus": 3.0, "token_retransmit": 0.595, "hold": 0.466, "seqno_unchanged_const": 3.0,
+    "early_consensus": 1.0, "early_token": 0.7, "lease": 6.5,
 }  # fmt: skip
-
-
-def profile_to_lease(seed: int) -> str | None:
-    """Return the profile whose plan this seed uses, or None if it has short outages."""
-    return None if seed % 2 else BORROWED[seed // 2 % len(BORROWED)]
-
-
-def with_separate_lease(plan: Plan) -> Plan:
-    """Return the plan with early consensus, and with a lease that is up to twice the one of its timeouts."""
-    factor = random.Random(f"leases {plan.seed}").choice((1.0, 1.2, 2.0))
-    lease = round(factor * lease_length(plan.timeouts["token"], plan.timeouts["consensus"]), 3)
-    return replace(plan, timeouts={**plan.timeouts, "early_consensus": 1.0, "lease": lease})
 
 
 def draw_short_outages(seed: int, count: int | None = None) -> Plan:

@@ -21,6 +21,7 @@ from aisexec.config.problems import Problems
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values, validate
 from aisexec.config.types.cluster import Cluster, Group, Kind
+from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.uidgid import UidGid
 from aisexec.totem.settings import Settings
@@ -127,7 +128,7 @@ class ClusterModel:
     @property
     def lease(self) -> float:
         """Seconds until other nodes may take over a lost node's services."""
-        return self.settings.token + self.settings.consensus + 2.0
+        return lease_length(self.settings.token, self.settings.consensus, self.settings.lease) + STOPPING
 
     @property
     def two_node(self) -> bool:

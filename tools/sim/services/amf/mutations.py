@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.failover_time import failover_times
+from aisexec.services.base.lease import Lease
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.admin import what_if
@@ -39,6 +40,7 @@ from aisexec.services.fencing.fence_topology import Topology
 from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
 from aisexec.services.ledger.decision import Claim
+from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import HaState
 from aisexec_tools.sim.plans.ledger_faults import keeps_nothing, no_lease, trusts_the_table
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
@@ -50,6 +52,17 @@ mutation = MUTATIONS.add
 @mutation("amf-no-lease", "a lost node's services fail over without waiting for its lease", "one active")
 def _amf_no_lease() -> Patches:
     return no_lease()
+
+
+@mutation("amf-fenced-in-lease", "a node is fenced within its lease", "short outages", profile="leases")
+def _amf_fenced_in_lease() -> Patches:
+    return [(Fences, "waits_for_lease", lambda self, nodeid: False)]
+
+
+@mutation("amf-lease-ends-early", "a node uses only half of its lease", "short outages", profile="leases")
+def _amf_lease_ends_early() -> Patches:
+    seconds = vars(Lease)["seconds"].fget
+    return [(Lease, "seconds", property(lambda self: max(0.0, seconds(self) - self._length() / 2)))]
 
 
 @mutation("amf-quorum-ignored", "every partition starts services", "one active")
