@@ -40,11 +40,9 @@ def ring_loss(config: Effective) -> Loss:
     return loss._replace(device_timeout=device.timeout / 1000, needs_device=not is_majority)
 
 
-def fence_awaits_lease(root: Values, config: Effective) -> bool:
-    """Return True if a lost node has a lease for all that it holds, and `totem.lease` delays its fence."""
-    takes_over = all(root.one(name).value("two_node_takeover") == "yes" for name in ("amf", "lck"))
-    is_pair = config.quorum.two_node and len(config.nodes) == 2
-    return bool(config.totem.lease) and (takes_over or not is_pair)
+def fence_awaits_lease(config: Effective) -> bool:
+    """Return True if `totem.lease` delays a fence. With `two_node`, durable state never has a lease."""
+    return bool(config.totem.lease) and not (config.quorum.two_node and len(config.nodes) == 2)
 
 
 def ring_terms(loss: Loss) -> str:
@@ -62,7 +60,7 @@ def failover_report(root: Values, config: Effective, describe: Describe) -> list
         return [*lines, "without quorum, services may run twice during a network partition"]
     if len(config.nodes) == 1:
         return ["none, because there is no other node"]
-    loss = loss._replace(fence_awaits_lease=fence_awaits_lease(root, config))
+    loss = loss._replace(fence_awaits_lease=fence_awaits_lease(config))
     is_pair = quorum.two_node and len(config.nodes) == 2
     needs_proof = bool(quorum.proof_needed_by) or not config.nodes
     by_time = not needs_proof or (is_pair and section.value("two_node_takeover") == "yes")

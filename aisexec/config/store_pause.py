@@ -54,7 +54,7 @@ def longest_pause(root: Values, config: Effective) -> Pause | None:
     if quorum.proof_needed_by:
         if not fence_topology(root)[0].is_configured:
             return None
-        if fence_awaits_lease(root, config):
+        if fence_awaits_lease(config):
             loss, terms = loss._replace(fence_delay=0.0, fence_awaits_lease=True), "the lease"
         if quorum.two_node and len(config.nodes) == 2:
             delay = root.one("amf").value("fence_delay") / 1000

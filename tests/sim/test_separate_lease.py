@@ -11,6 +11,7 @@ from aisexec.config.types.lease_length import takeover_time
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
 from aisexec.totem.settings import Settings
+from aisexec_tools.aisctl.init import TIMING
 from aisexec_tools.sim.checkers import short_outages
 from aisexec_tools.sim.cluster.fence_devices import HANGS
 from aisexec_tools.sim.cluster.history import Regular
@@ -115,6 +116,10 @@ def test_node_that_stays_away_is_replaced_after_its_lease(fault, holder, keys):
     assert cluster.fence_devices.switched == [(holder, "off")] * bool(keys)
 
 
+def test_simulated_timeouts_are_those_of_init():
+    assert all(TIMEOUTS[key] == TIMING[key] / 1000 for key in ("token", "early_token", "lease"))
+
+
 def test_node_that_is_reported_off_is_fenced_at_once():
     cluster = started(FENCE)
     cluster.node("alpha").power_off()
@@ -133,8 +138,10 @@ def test_query_that_hangs_does_not_delay_the_fence():
     assert cluster.runs("web", "beta", within=LEASE - 3 + 1)
 
 
-def test_unleased_node_is_fenced_at_once():
-    cluster = started(FENCE, nodes=2, quorum=TWO)
+@pytest.mark.parametrize("takeover", ["no", variant("yes")])
+def test_unleased_node_is_fenced_at_once(takeover):
+    keys = dict.fromkeys(("amf.two_node_takeover", "lck.two_node_takeover"), text(takeover))
+    cluster = started(FENCE | keys, nodes=2, quorum=TWO)
     cluster.partition([1], [2])
     assert cluster.wait(lambda: cluster.fence_devices.switched == [("beta", "off")], 2)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from aisexec_tools.sim.plans import restarts
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
+from aisexec_tools.sim.plans.leases import draw_short_outages
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.service_work import (
     early_programs,
@@ -51,6 +52,7 @@ PROFILES = {
     "snapshots": "as amf, and all or some machines are paused for about a lease or longer",
     "world": "mixed voters and unequal timeouts; long outages, maintenance and admin commands",
     "silences": "early consensus, under single failures or with the faults of other profiles",
+    "leases": "single nodes are cut off or paused, and are back within a separate lease",
     "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
 }
 
@@ -159,6 +161,8 @@ def _draw_plan(seed: int, nodes: int | None, profile: str) -> Plan:
         other = borrowed_profile(seed)
         plan = make_plan(seed, nodes=nodes, profile=other) if other else draw_single_failures(seed, nodes)
         return with_early_consensus(plan)
+    if profile == "leases":
+        return draw_short_outages(seed, nodes)
     if profile == "unlisted":
         return without_nodelist(make_plan(seed, nodes=nodes, profile=profile_to_unlist(seed)))
     if profile == "kv":

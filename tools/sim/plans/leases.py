@@ -31,7 +31,7 @@ def draw_short_outages(seed: int, count: int | None = None) -> Plan:
     for _ in range(2):
         at += draw.random()
         lost, seconds = draw.choice(nodes), draw.choice((longest, round(draw.uniform(0.8, longest), 3)))
-        verb = draw.choice(("partition", "partition", "pause", "snapshot"))
+        verb = draw.choice(("partition", "partition", "pause", "snapshot") if nodes[1:] else ("pause",))
         others = "/" + ",".join(str(one) for one in nodes if one != lost) if verb == "partition" else ""
         steps.append(Step(round(at, 4), verb, (f"{lost}{others}", str(seconds))))
         at += seconds + RETURN_TIME
