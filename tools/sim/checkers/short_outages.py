@@ -44,7 +44,7 @@ def check(history: History) -> None:
 
 def _is_loss(record: Notified) -> bool:
     if record.event == "ended":  # checks, hooks and fence commands are no services
-        return record.content[0].startswith("safComp=")
+        return str(record.content[0]).startswith("safComp=")
     return record.event in LOSSES
 
 
