@@ -217,6 +217,12 @@ class Timing:
                 f"totem.early_token ({self['early_token']} ms) is more than token ({self['token']} ms)",
                 "the shorter one applies: lower early_token, or raise token",
             )
+        elif self["early_token"] and self.nodes == 2:
+            problems.warning(
+                self.where["early_token"],
+                "totem.early_token splits a cluster of two nodes after a short outage, which may fence one",
+                "remove it, or add a third node",
+            )
         if self["lease"] > self.totem.value("lease"):
             problems.warning(
                 self.where["lease"],

@@ -32,9 +32,14 @@ def agreement_time(cluster: Cluster, survivors: tuple[int, ...]) -> float:
 
 
 @pytest.mark.alone
-def test_consensus_timeout_is_skipped_once_corosync_has_left(new_cluster: NewCluster, tmp_path: Path) -> None:
-    totem = {"token": round(1000 * TOKEN), "token_coefficient": 0, **encryption(tmp_path)}
-    cluster = new_cluster("aasa".ljust(EARLY_CONSENSUS_NODES, "a"), Settings("knet", totem))
+@pytest.mark.parametrize(
+    ("nodes", "keys"), [(EARLY_CONSENSUS_NODES, {}), (4, {"early_token": 2000, "lease": 10000})]
+)
+def test_consensus_timeout_is_skipped_once_corosync_has_left(
+    new_cluster: NewCluster, tmp_path: Path, nodes: int, keys: dict[str, int]
+) -> None:
+    totem = {"token": round(1000 * TOKEN), "token_coefficient": 0, **keys, **encryption(tmp_path)}
+    cluster = new_cluster("aasa".ljust(nodes, "a"), Settings("knet", totem))
     for nodeid in (1, 2, STOCK, VICTIM):
         cluster[nodeid].start()
     cluster.wait_formed((1, 2, STOCK, VICTIM))

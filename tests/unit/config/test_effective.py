@@ -38,6 +38,7 @@ from tests.unit.config.support import (
     [
         ("early_token: 499", "may not be less than 500 ms"),
         ("early_token: 3001", "is more than token (3000 ms)"),
+        ("early_token: 700", "splits a cluster of two nodes"),
         ("lease: 7599", "totem.lease is raised to 7600 ms"),
     ],
 )
