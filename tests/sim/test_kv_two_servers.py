@@ -181,6 +181,7 @@ def test_watch_outlasts_the_loss_of_a_node(setup, monkeypatch):
     cluster = Servers(*SETUPS[setup], token=3000)
     answers = watch(cluster, 2)
     cluster.pause(1)
+    cluster.pass_time(1.0)  # with the token still here, an attempt that times out would be applied, too
     cluster.write(2, b"after", b"1")
     cluster.pass_time(0.1)
     assert keys_in(answers) == [b"after"]
