@@ -102,8 +102,8 @@ class Core(CoreState):
         self.detector: FailureDetector | None = None
         """The evidence for early consensus, from when all members have agreed to it until the next ring."""
         self.detector_due_at = 0.0
-        self.configured_hold = settings.hold
-        """The hold time of the configuration. `settings` has a shorter one while there is a detector."""
+        self.configured = settings
+        """The settings of the configuration. `settings` has shorter times while there is a detector."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
 

@@ -72,7 +72,6 @@ class Ring:
     def __init__(self, settings: Settings, nodeid: int, ring_seq: int, user: RingUser) -> None:
         self.core = core = Core(settings, nodeid, ring_seq, user)
         core.visit, core.on_frame = token_arrived, self._on_frame
-        core.configured = settings
         core.take_own_frames = self._handle_own_frames
         self.next_timer: Callable[[], float | None] = self.core.timers.next
         """Return when handle_timer() must next be called, on the same clock as `now`."""

@@ -11,11 +11,20 @@ from aisexec.config.timing import EARLY_CONSENSUS_NODES
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
+from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.tier("all")
 
 TOKEN, CONSENSUS = 4.0, 4.8
 STOCK, VICTIM = 3, 4
+ROTATIONS = 40
+"""Enough to deliver the offers, and for the complete rotation that early consensus needs after them."""
+
+
+def rotations(cluster: Cluster) -> int:
+    """Return how often node 1 has received the token."""
+    line = cluster[1].run(["corosync-cmapctl", "-m", "stats", "-g", "stats.srp.orf_token_rx"])
+    return int(line.split()[-1])
 
 
 def agreement_time(cluster: Cluster, survivors: tuple[int, ...]) -> float:
@@ -50,4 +59,6 @@ def test_consensus_timeout_is_skipped_once_corosync_has_left(
     cluster[STOCK].stop()
     cluster[VICTIM].start()
     cluster.wait_formed((1, 2, VICTIM))
+    seen = rotations(cluster)
+    wait_until(lambda: rotations(cluster) >= seen + ROTATIONS, 10, "the token has passed since the offers")
     assert agreement_time(cluster, (1, 2)) < CONSENSUS / 4
