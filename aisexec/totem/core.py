@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import replace
 from enum import Enum
 from typing import Protocol
 
@@ -104,6 +105,8 @@ class Core(CoreState):
         self.detector_due_at = 0.0
         self.configured = settings
         """The settings of the configuration. `settings` has shorter times while there is a detector."""
+        self.shortest_token = settings.token
+        """The shortest token timeout since the ring was installed. Other members may still use it."""
         self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
 
@@ -248,6 +251,28 @@ class Core(CoreState):
         if settings.token_warning:
             self.arm(Timer.TOKEN_WARNING, settings.token * settings.token_warning / 100)
 
+    def choose_timing(self) -> None:
+        """Derive the settings in force from the configured ones, and restart the timers that use them.
+
+        Only the installed ring has agreed to short times. The next one may be slower or have other members.
+        """
+        old, new, detector = self.settings, self.configured, self.detector
+        if detector is not None and not self.old_saved:
+            hold = min(new.hold, detector.tick)  # so that a held token is not overdue
+            retransmit = new.token_retransmit * (detector.token / new.token)
+            new = replace(new, token=detector.token, token_retransmit=retransmit, hold=hold)
+        last_sent_seq = self.last_sent_seq  # new settings reset it, but it decides who holds the token
+        self.settings = new
+        self.last_sent_seq = last_sent_seq
+        self.shortest_token = min(self.shortest_token, new.token)
+        if new.token == old.token:
+            return
+        if self.timers.running(Timer.PAUSE) and self.now - self.last_pause_check <= old.token / 2:
+            self.restart_pause_check()  # the old check interval must not count as a pause
+        if self.state is State.OPERATIONAL and self.timers.running(Timer.TOKEN):
+            self.timers.stop(Timer.TOKEN_WARNING)
+            self.arm_token()
+
     def enter(self, state: State) -> None:
         """Change the state and log the change."""
         self.change_state(state)
@@ -298,6 +323,8 @@ class Core(CoreState):
         self.old_aru = self.my_aru
         self.old_high = self.my_high_seq
         self.old_saved = True
+        if self.detector is not None:
+            self.choose_timing()
         self.log(LOG_DEBUG, f"Saving state aru {self.my_aru:x} high seq received {self.my_high_seq:x}")
 
     def restore_old_ring(self) -> None:

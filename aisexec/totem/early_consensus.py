@@ -6,7 +6,6 @@ use it. It ends when the next ring is installed.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Final
 
 from aisexec.totem.core import Core, GatherReason, State
@@ -24,7 +23,7 @@ def start(core: Core) -> None:
     configured = core.configured
     if core.detector is None and core.state is State.OPERATIONAL and configured.early_consensus:
         core.detector = FailureDetector(core.me, core.ring_id, core.memb, configured.offered_token, core.now)
-        choose_timing(core)
+        core.choose_timing()
         if len(core.memb) > 1:
             _arm(core, core.detector.alive_due_at)
 
@@ -34,26 +33,7 @@ def stop(core: Core) -> None:
     if core.detector is not None:
         core.detector = None
         core.timers.stop(Timer.ALIVE)
-        choose_timing(core)
-
-
-def choose_timing(core: Core) -> None:
-    """Derive the settings in force from the configured ones, and restart the timers that depend on them."""
-    old, new, detector = core.settings, core.configured, core.detector
-    if detector is not None:
-        hold = min(new.hold, detector.tick)  # so that a held token is not overdue
-        retransmit = new.token_retransmit * (detector.token / new.token)
-        new = replace(new, token=detector.token, token_retransmit=retransmit, hold=hold)
-    last_sent_seq = core.last_sent_seq  # new settings reset it, but it decides which member holds the token
-    core.settings = new
-    core.last_sent_seq = last_sent_seq
-    if new.token == old.token:
-        return
-    if core.timers.running(Timer.PAUSE) and core.now - core.last_pause_check <= old.token / 2:
-        core.restart_pause_check()  # the old check interval must not count as a pause
-    if core.state is State.OPERATIONAL and core.timers.running(Timer.TOKEN):
-        core.timers.stop(Timer.TOKEN_WARNING)
-        core.arm_token()
+        core.choose_timing()
 
 
 def _arm(core: Core, due: float) -> None:

@@ -40,6 +40,7 @@ def enter_operational(core: Core) -> None:
     core.user.configuration(Configuration(False, new, (), joined, core.ring_id))
 
     _start_regular_queue(core)
+    core.shortest_token = core.settings.token
     core.proc = list(new)
     core.failed = []
     core.enter(State.OPERATIONAL)

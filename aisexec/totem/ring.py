@@ -98,7 +98,7 @@ class Ring:
         core.configured = core.connectivity.settings = new
         if new.offered_token != old.offered_token or not new.early_consensus:
             early_consensus.stop(core)
-        early_consensus.choose_timing(core)
+        core.choose_timing()
 
     def wake(self) -> None:
         """Request a held token, because a message is being queued."""

@@ -157,7 +157,7 @@ class Totem:
         """True if this node delivered every message that all members received and another one delivered."""
         core = self.core
         # No ring can form without this node before one of these timeouts expires, even if it was paused.
-        wait_limit = min(core.settings.token, core.settings.consensus)
+        wait_limit = min(core.shortest_token, core.settings.consensus)
         return (
             core.state is State.OPERATIONAL
             and core.my_high_delivered == core.my_high_seq

@@ -181,3 +181,21 @@ def test_only_an_outage_that_outlasts_the_lease_is_reported(lost):
     cluster.pass_time(LEASE + 5)
     kinds = {kind for _, kind, _ in test_alerts.sent(cluster)}
     assert {"node_lost", "quorum_lost", "service_degraded"} <= kinds
+
+
+def test_ring_forms_although_a_rotation_takes_longer_than_the_early_token():
+    cluster = started()
+    first = cluster.nodes[1].executive.totem.ring_id
+    cluster.profile = replace(cluster.profile, latency=0.3)
+    totem = cluster.nodes[1].executive.totem
+    assert cluster.wait(lambda: totem.ring_id != first and totem.members == (1, 2, 3), 20)
+
+
+def test_node_that_withdraws_its_offer_while_it_is_cut_off_is_not_up_to_date():
+    cluster = started()
+    totem = cluster.nodes[3].executive.totem
+    assert cluster.wait(lambda: totem.is_up_to_date, 1)
+    cluster.partition([1, 2], [3])
+    totem.reconfigure(replace(SETTINGS, early_token=0.0), totem.core.now)
+    totem.core.now += SETTINGS.early_token  # the others may have formed a ring by then
+    assert not totem.is_up_to_date

@@ -193,7 +193,7 @@ class Unfencing:
         A recent rotation is not enough: members with a shorter token timeout may have fenced this node since.
         """
         context = self._context
-        token = context.map.number("runtime.config.totem.token", 3000) / 1000
+        token = context.early_token or context.map.number("runtime.config.totem.token", 3000) / 1000
         is_intact = max(context.rotation_began_at, self._term_began_at) >= since
         is_recent = context.now - context.rotation_began_at < token  # the machine may have been paused
         return (len(context.members) == 1 or (is_intact and is_recent)) and not self._obstacle
