@@ -267,6 +267,7 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     cdef uint32_t last_aru, retrans_flg
     cdef int64_t queued
     cdef bint parks = _parks(core)
+    cdef bint was_reclaimed = core.token_reclaimed
     cdef bint holding
     cdef list behind
     cdef Visit visit
@@ -313,6 +314,8 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
         core.schedule_merge_detect()
         if visit.parking > len(core.memb):
             holding, visit.parking = True, 1
+    elif was_reclaimed and not visit.sent:
+        core.token_held = True  # the other members still count the ring idle, so one of them will hold it
     core.my_token_seq = came.token_seq
     core.passed_on = visit.seq
     core.sent_by_all = visit.fcc

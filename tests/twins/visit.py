@@ -64,7 +64,7 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
         return False
     if core.state is State.OPERATIONAL and not core.token_reclaimed:
         core.rotation_began_at = core.last_token_at
-    core.token_reclaimed = False
+    was_reclaimed, core.token_reclaimed = core.token_reclaimed, False
     core.note_running()
     _notice_idleness(core, token.seq)
     parks = core.wide and core.state is State.OPERATIONAL and core.settings.parks_token
@@ -111,6 +111,8 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
         core.schedule_merge_detect()
         if parking > len(core.memb):
             holding, parking = True, 1
+    elif was_reclaimed and not visit.sent:
+        core.token_held = True
     core.my_token_seq = token.token_seq
     core.passed_on = visit.seq
     core.sent_by_all = fcc

@@ -197,3 +197,23 @@ def test_token_that_is_lost_on_its_way_to_be_parked_is_soon_retransmitted() -> N
     ring.flights.clear()
     ring.run_until_idle()
     assert 0 < ring.now - began < 0.05
+
+
+@pytest.mark.parametrize("parking", [(), NODES])
+def test_message_does_not_wait_after_its_node_has_used_a_held_token_for_nothing(parking):
+    ring = Ring(parking=parking)
+    ring.send(2, b"first")
+    until = ring.now + 39.5 * Settings().hold
+    ring.run_until(lambda: ring.now >= until)
+    ring.run_until_idle()
+    (holder,) = ring.holders()
+    ring.nodes[holder].core.now = ring.now
+    ring.nodes[holder].call_when_token_passed()
+    ring.nodes[holder].handle_timer(ring.now)
+    ring.carry_out(holder)
+    while ring.flights:
+        ring.step()
+    began = ring.now
+    ring.send(holder, b"second")
+    ring.run_until(lambda: ring.delivered_at(b"second") == list(NODES))
+    assert ring.now - began < Settings().hold / 10
