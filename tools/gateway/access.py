@@ -29,8 +29,6 @@ _ALL_STATES: Final = 0xFFFFFFFF
 _ANSWER: Final = struct.Struct("=4x4s44x12xII")
 """Of inet_diag_msg: the two ports, the user id and the inode."""
 
-HOSTS_CACHED: Final = 16
-
 FROM_BROWSER: Final = Status(Code.PERMISSION_DENIED, "requests from web pages are refused")
 FOREIGN_HOST: Final = Status(Code.PERMISSION_DENIED, "Host must be localhost or a loopback address")
 
@@ -76,7 +74,6 @@ def _primary_group(uid: int) -> int | None:
 
 
 @lru_cache(maxsize=64)
-@lru_cache(HOSTS_CACHED)
 def is_loopback_host(host: bytes) -> bool:
     """Return True for a Host header that a web page cannot have pointed here by DNS."""
     try:

@@ -215,7 +215,9 @@ class Workers:
     def _expect(self, session: Session) -> int:
         """Note that a worker has done all its jobs. Return the number of jobs to ask for on its behalf."""
         session.expected_until = self._context.now + EARLY_TIME
-        most = self._begin_asking(session) if session.turns >= LOOP_MIN else 0
+        # If this node is lost, the others count a delivery. That must not be a job's only one.
+        is_worthwhile = session.turns >= LOOP_MIN and session.worker.max_deliveries != 1
+        most = self._begin_asking(session) if is_worthwhile else 0
         if most:
             session.is_early, self._early[session.client] = True, session
             if self._early_alarm is None:

@@ -104,9 +104,9 @@ def test_prefetch_limits_a_worker_until_its_jobs_time_out():
     assert node.msg.counters()["read"] == 4
 
 
-def looping(node):
+def looping(node, **options):
     """Return a worker whose last ack has carried a request for the next job."""
-    worker = Worker(node)
+    worker = Worker(node, **options)
     for _ in range(LOOP_MIN + 1):
         worker.push(b"warm up")
         assert worker.settle(worker.take()) == 0
@@ -278,3 +278,11 @@ def test_a_million_jobs_stay_within_the_size_and_cost_no_more_each():
     assert worker.push(b"x") == CsError.QUEUE_FULL
     assert cost() < 5 * short
     assert (node.msg.table.messages, node.msg.table.bytes) == (1_000_000, 8_000_000)
+
+
+def test_job_with_a_single_delivery_is_not_reserved():
+    nodes, _ = cluster(2)
+    other, worker = Worker(nodes[1], most=1), looping(nodes[0], most=1)
+    other.push(b"a")
+    assert [job[1:] for job in other.take()] == [(b"a", 1)]
+    assert worker.jobs() == []
