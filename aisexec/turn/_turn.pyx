@@ -17,7 +17,7 @@ from aisexec_ipc._histogram cimport Histogram
 
 from aisexec.turn.pacing import (
     CLIENT_WAIT, DISK_IN_USE, DISK_WAIT, QUERY_WINDOW, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX,
-    STREAM_MIN, TENTATIVE_MAX, WAITS_OF_A_ROTATION_MAX)
+    REQUEST_REPLY_MAX, STREAM_MIN, TENTATIVE_MAX, WAITS_OF_A_ROTATION_MAX)
 from aisexec.turn.slow_readers import BEHIND
 from aisexec.turn.starvation import CHECK_INTERVAL
 from aisexec.net.limits import TURN_MAX, TURN_WAIT
@@ -40,6 +40,7 @@ cdef object OPERATIONAL = State.OPERATIONAL
 cdef Py_ssize_t _behind = BEHIND
 cdef Py_ssize_t _stream_min = STREAM_MIN
 cdef Py_ssize_t _single_max = SINGLE_MAX
+cdef long long _request_reply_max = REQUEST_REPLY_MAX
 cdef int _pauses_max = PAUSES_MAX
 cdef int _misses_max = MISSES_MAX
 cdef double _check_interval = CHECK_INTERVAL
@@ -337,8 +338,13 @@ cdef class Turn:
         if self.place != len(self.frames) - 1 or self.core.sent_early or self.core.token_callback_wanted:
             return True
         self.write_journal()
-        if now - self.answered_at < _client_wait and not self.has_message():
-            self.wait_for_client(min(until, self.answered_at + _client_wait))
+        if now - self.answered_at < _client_wait:
+            if not self.has_message():
+                self.wait_for_client(min(until, self.answered_at + _client_wait))
+            if self.has_message() and self.place == len(self.frames) - 1:
+                self.hold((<tuple>self.frames[self.place])[0], self.environment.now())
+                self.requests_at_last_visit = self.clients.requests.taken
+                return True
         if now - self.written_at < _disk_wait and not self.has_message() and self.polling.is_disk_awaited():
             self.wait_for_disk(min(until, self.written_at + _disk_wait))
         return True
@@ -376,8 +382,9 @@ cdef class Turn:
             return False
         self.answered = True
         if self.requests_at_answer != self.clients.requests.taken:
+            is_awaited = self.clients.requests.taken - self.requests_at_answer <= _request_reply_max
             self.requests_at_answer = self.clients.requests.taken
-            self.answered_at = self.environment.now()
+            self.answered_at = self.environment.now() if is_awaited else -INFINITY
         self.clients.carry_out(self.executive.take_client_effects())
         return True
 
