@@ -659,7 +659,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("a lock", left_behind.check, left("lck", LCK_END.content)),
     ("twice at a time", amf.one_active.check, instead(ENDS)),
     ("ended in maintenance", amf.maintained.check,
-     instead(ENDS, ENDS._replace(content=(*ENDS.content, IN_MAINTENANCE)))),
+     instead(ENDS, ENDS._replace(content=(*ENDS.content, IN_MAINTENANCE, "9")))),
     ("without what it needs", amf.in_order.check,
      instead(RUNS, RUNS._replace(content=(RUNS.content[0].replace("cleanup", "mount"),)))),
     ("another unit", amf.agreement.check, left("amf", known(unit=1))),

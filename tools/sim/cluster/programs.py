@@ -59,7 +59,10 @@ RESTARTING: Final = 0.3
 KILLED: Final = -9
 
 IN_MAINTENANCE: Final = "in maintenance"
-"""Marks the record of a component that was stopped although its node was in maintenance."""
+"""Marks the record of a component that was stopped although its node was in maintenance.
+
+The time at which the stop began follows it.
+"""
 
 MAINTENANCE_GRACE_TIME: Final = 1.0
 """Seconds that an executive gets to finish a stop after it has learnt of maintenance."""
@@ -255,8 +258,10 @@ class SimulatedPrograms:
         self._node.executive.update_maintenance()
         if self._maintained_since is None or self._by_force:
             return True
-        begun = self._ending_since.get(_service(component), self._node.world.now)
-        return begun < self._maintained_since + MAINTENANCE_GRACE_TIME
+        return self._stop_began_at(component) < self._maintained_since + MAINTENANCE_GRACE_TIME
+
+    def _stop_began_at(self, component: str) -> float:
+        return self._ending_since.get(_service(component), self._node.world.now)
 
     def _begin_to_end(self, component: str) -> None:
         self._ending_since.setdefault(_service(component), self._node.world.now)
@@ -690,7 +695,7 @@ class SimulatedPrograms:
             self.containers.discard(component)
         if self._held.pop(component, None) is not None and component not in self.containers:
             if not how and not self._may_end(component):
-                how = (IN_MAINTENANCE,)
+                how = IN_MAINTENANCE, repr(self._stop_began_at(component))
             self._agents.on_stopped(component)
             self._record("ended", component, *how)
             self._node.clients.hang_up(component)

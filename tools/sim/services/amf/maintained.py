@@ -27,11 +27,12 @@ def check(history: History) -> None:
 
 
 def _is_unacknowledged(history: History, stop: Notified) -> bool:
-    """Return True if maintenance was commanded for the node, but no such command had succeeded yet.
+    """Return True if maintenance was commanded for the node, but no such command had succeeded when the
+    stop began.
 
     A ring may break before enough disks have recorded that the node needs no lease (rule CHANGE).
     """
-    nodeid = stop.incarnation[0]
+    nodeid, began = stop.incarnation[0], float(stop.content[2])
     commands = [("maintenance_on", one) for one in ("cluster", f"node{nodeid}", host_name(nodeid))]
     answers = [
         call.answer
@@ -39,4 +40,4 @@ def _is_unacknowledged(history: History, stop: Notified) -> bool:
         for call in program.calls.values()
         if call.request == "amf.order" and call.about[:2] in commands and call.called.at < stop.at
     ]
-    return bool(answers) and not any(one and one.error == CsError.OK and one.at < stop.at for one in answers)
+    return bool(answers) and not any(one and one.error == CsError.OK and one.at < began for one in answers)
