@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.services.failover.amf.runner.node_probes import MissingUnits
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
@@ -207,3 +208,20 @@ def test_node_without_the_unit_is_no_target_until_it_is_installed():
     assert cluster.running("web", "unit") == []
     health(cluster, "alpha").missing_units.clear()
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 11)
+
+
+@pytest.mark.parametrize("delay", [0.001, 0.004, 0.008])
+def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monkeypatch):
+    query = MissingUnits.query
+
+    def late(self, units):
+        self._host.dispatcher.call_later(lambda timer: query(self, units), delay)
+
+    monkeypatch.setattr(MissingUnits, "query", late)
+    cluster = Failover("service web {\n unit = nginx.service\n nodes = alpha beta\n}")
+    health(cluster, "alpha").missing_units.add("nginx.service")
+    cluster.start()
+    assert cluster.wait(lambda: cluster.running("web", "unit") == ["beta"], 20)
+    cluster.pass_time(1)
+    assert "alpha (first choice): nginx.service is not installed" in cluster.why("web")
+    assert not [line for line in cluster.log(1) if "fit again" in line]

@@ -261,7 +261,9 @@ class Amf(Service):
     def _on_guard_event(self, event: ProgramEvent) -> None:
         if isinstance(event, Resumed):
             self._supervisor.on_guard_resumed(event)
+            self._fitness.on_guard_ready()
         elif isinstance(event, Clean):
+            self._fitness.on_guard_ready()  # before the search for strays, whose end lets this node get work
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
         elif not isinstance(event, StopFailed):
@@ -269,8 +271,6 @@ class Amf(Service):
         if isinstance(event, Resumed | Clean):
             self._takeover.stop_times.read()
         self._self_fencing.after_guard_event(event)
-        if isinstance(event, Resumed | Clean):
-            self._fitness.on_guard_ready()
         self._supervisor.after_guard_event()
 
     def on_leaving(self) -> bool:

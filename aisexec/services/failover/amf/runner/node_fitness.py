@@ -127,9 +127,12 @@ class NodeFitness:
             self._host.send(FitnessReport(number, fitness))
 
     def _fitness(self, unit: Unit) -> Fitness:
-        # A systemd unit keeps running after its file has been removed, and that is no reason to stop it.
-        for one in () if self._neighbours.units[unit.number].is_complete else unit.components:
-            if state := self._missing.states.get(one.systemd_unit):
+        local = self._neighbours.units[unit.number]
+        for one in unit.components:
+            # A systemd unit keeps running after its file has been removed, and that is no reason to stop it.
+            # One that is being started or stopped counts as running too, but may never have run.
+            runs = local.is_complete and (local.subject is None or local.subject.name != one.name)
+            if not runs and (state := self._missing.states.get(one.systemd_unit)):
                 return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")
         failed = [(check, self._probes[check].problem or "") for check in self._checks[unit.number]]
         failed = [(check, problem) for check, problem in failed if problem]
