@@ -28,6 +28,7 @@ from aisexec_tools.sim.checkers import (
     ring_ids,
     safe_delivery,
     self_delivery,
+    short_outages,
     synchronisation,
     transitional_configuration,
     virtual_synchrony,
@@ -59,6 +60,7 @@ from aisexec_tools.sim.cluster.history import (
     Transitional,
     Violation,
 )
+from aisexec_tools.sim.plans.plan import Votes
 from tests.sim.test_kv_checkers import BAD as OF_STORE
 from tests.sim.test_service_checkers import BAD as OF_SERVICES
 
@@ -191,6 +193,12 @@ def cut_off(history: History) -> None:
     history.network_faults.append(NetworkFault(4.0, 9.0, {1: 0, 2: 0, 3: 1}))
 
 
+def paused_briefly(history: History) -> None:
+    """Pause node 2 for a fifth of its lease, once the cluster has settled."""
+    history.votes, history.separate_lease, history.takeover_time = Votes(), 5.0, 5.0
+    history.steps = [(0.0, "start", (nodeid,)) for nodeid in "123"] + [(5.0, "pause", ("2", "1.0"))]
+
+
 FIRST = Delivered(6.1, A, 2, 3)
 LAST = Transitional(5.0, B, PAIR, (1, 2))
 PAIRED = Regular(5.0, B, PAIR, (1, 2), (), ())
@@ -271,6 +279,10 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
     ("growth", boundedness.check, instead(Sizes(9.0, B, SIZES), GROWN)),
     ("dropped without a fault", false_exclusion.check, dropped_while_running),
     ("the minority keeps its ring", minority_first.check, both(dropped_while_running, cut_off)),
+    ("stopped within its lease", short_outages.check, both(
+        paused_briefly, before(FIRST, Notified(6.0, B, 0, "ended", ("safComp=program,safApp=web",))))),
+    ("fenced within its lease", short_outages.check, both(
+        paused_briefly, before(FIRST, Notified(6.0, B, 0, "off", ())))),
 ]  # fmt: skip
 
 

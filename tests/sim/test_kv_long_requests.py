@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 
 import pytest
 
@@ -53,13 +54,20 @@ def test_writes_of_several_nodes_that_overfill_the_send_queue_keep_their_order(c
     assert values(cluster, 3) == {bytes([key]): VALUE for key in b"12345"}
 
 
-def test_sender_that_fails_halfway_leaves_nothing_and_gets_long_values_when_it_returns(cluster):
-    send(cluster, 1, kv.Put(b"1", VALUE))
-    end = cluster.now + 5.0
-    while not store_of(cluster, 2)._beginnings:
-        assert cluster.now < end
-        cluster.pass_time(0.0001)
-    cluster.nodes[1].end("crash")
+def test_sender_that_fails_halfway_leaves_nothing_and_gets_long_values_when_it_returns(cluster, monkeypatch):
+    transmit, sent = cluster._transmit, Counter()
+
+    def lose_the_end(source, target, frame):
+        sent[source, target] += len(frame)
+        is_data = len(frame) > 1000
+        if not is_data or sent[source, target] < (kv.MESSAGE_BYTES_MAX + len(VALUE)) // 2:
+            transmit(source, target, frame)
+
+    with monkeypatch.context() as patch:  # otherwise one visit of the token may carry both parts
+        patch.setattr(cluster, "_transmit", lose_the_end)
+        send(cluster, 1, kv.Put(b"1", VALUE))
+        assert cluster.wait(lambda: store_of(cluster, 2)._beginnings, 5.0)
+        cluster.nodes[1].end("crash")
     cluster.write(2, b"after", b"")
     assert not store_of(cluster, 2)._beginnings
     send(cluster, 2, kv.Put(b"2", VALUE))
