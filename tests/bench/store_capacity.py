@@ -22,7 +22,7 @@ from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 
 SETTINGS = Settings(totem={"token": 3000, "token_coefficient": 0}, quorum={"two_node": 1})
-KEY_BYTES, BATCH, PATIENCE = 40, 100, 300
+KEY_BYTES, BATCH, TIMEOUT = 40, 100, 300
 VALUE = bytes(kv.STORE_BYTES_MAX // kv.KEYS_MAX - KEY_BYTES)
 
 
@@ -76,16 +76,16 @@ def measure(cluster):
         call(*puts(b"b", 100_000, 1000))
         began = time.monotonic()
         cluster[2].start()
-        cluster.wait_formed(timeout=PATIENCE)
+        cluster.wait_formed(timeout=TIMEOUT)
         joined = time.monotonic()
-        wait_until(serves, PATIENCE, "the store serves")
+        wait_until(serves, TIMEOUT, "the store serves")
         report(f"{what}: in the ring after {joined - began:.1f} s, pause {time.monotonic() - joined:.1f} s")
 
     def delete(prefix):
         began = time.monotonic()
         total = call(kv.Delete(prefix, prefix + b"z")).total
         took = time.monotonic() - began
-        wait_until(lambda: serves() and journal_is_swept(), PATIENCE, "the keys leave the journal", 0.5)
+        wait_until(lambda: serves() and journal_is_swept(), TIMEOUT, "the keys leave the journal", 0.5)
         call(kv.Put(b"c"), kv.Delete(b"c"))  # drops the deleted entries from the history
         report(f"{total} keys deleted under a watch in {took:.1f} s")
 
