@@ -1,4 +1,4 @@
-"""Check that every function of the AIS headers returns the errors listed in docs/programming/errors.md."""
+"""Check that every function of the AIS headers returns the errors listed in docs/reference/errors.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.harness.node import ROOT, Node
 from tests.harness.programs import SOURCES, compiled
 from tests.harness.rings import Rings
 
-TABLES = ROOT / "docs" / "programming" / "errors.md"
+TABLES = ROOT / "docs" / "reference" / "errors.md"
 PROGRAMS = sorted(path.stem for path in SOURCES.glob("*_errors.c"))
 HEADERS = {name: f"sa{name.removesuffix('_errors').capitalize()}.h" for name in PROGRAMS} | {
     "evs_errors": "evs.h"

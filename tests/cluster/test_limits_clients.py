@@ -1,6 +1,6 @@
 """Checks that under overload by clients, memory stays bounded and other clients are served.
 
-docs/operating/limits.md states the limits. The latency bounds are wide, because the tests run on busy
+docs/reference/limits.md states the limits. The latency bounds are wide, because the tests run on busy
 machines. They distinguish waiting for the next token from waiting for the greedy client's whole backlog.
 """
 

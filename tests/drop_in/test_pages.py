@@ -28,7 +28,7 @@ YES = "y\n"
 ELSEWHERE = {
     "coming-from-keepalived": "tests/drop_in/test_keepalived.py",
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
-    "drbd": "tests/vm/test_drbd.py",
+    "storage": "tests/vm/test_drbd.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
     "moving-from-corosync": "tests/drop_in/test_debian.py",
@@ -65,7 +65,7 @@ def test_installation(site: Site) -> None:
     page.type_at_once("apt-get install ./aisexec", SERVERS, keys=YES)
 
     page.type_with("aisctl init", "alpha", {"192.0.2.2": "192.0.2.2 gamma=192.0.2.3 --name example"})
-    setup = Page("setup", site)
+    setup = Page("installation", site)
     setup.type("scp -p", "alpha")
     setup.type_with("scp -p", "alpha", {"192.0.2.2": "192.0.2.3"})
     setup.type("systemctl enable --now corosync", SERVERS)
@@ -80,7 +80,7 @@ def test_installation(site: Site) -> None:
 
 
 def test_status_commands(site: Site) -> None:
-    page = Page("configuration", site)
+    page = Page("reference/configuration", site)
     page.type("aisexec -t", "alpha")
     page.type("aisexec --explain", "alpha")
     page.end()
@@ -94,14 +94,14 @@ def test_status_commands(site: Site) -> None:
         page.type(command, "alpha")
     page.end()
 
-    page = Page("statistics", site)
+    page = Page("reference/statistics", site)
     for options in ("  ", "stats.srp", "-s"):
         page.type(f"corosync-cmapctl -m stats {options}", "alpha")
     page.type_with("kill -USR2", "alpha", {"PID": "$(systemctl show --property=MainPID --value corosync)"})
     page.type("aisexec-top", "alpha", never_exits=True)
     page.end()
 
-    page = Page("logs", site)
+    page = Page("reference/logs", site)
     page.type("journalctl", "alpha", see="A new membership")
     page.end()
 
@@ -148,13 +148,13 @@ def test_troubleshooting_a_node_with_the_wrong_key(site: Site) -> None:
 
 
 def test_reload(site: Site) -> None:
-    page = Page("reload", site)
+    page = Page("changing-the-configuration", site)
     page.type("corosync-cfgtool -R", "alpha")
     page.type("corosync-keygen -k", "alpha")
     on(site, "beta gamma", "scp -p alpha:/etc/corosync/authkey.new /etc/corosync/")
     page.type("mv /etc/corosync/authkey.new", SERVERS)
     page.type("corosync-cfgtool -R", "alpha")
-    Page("logs", site).type("journalctl", SERVERS, see="switched to the new key")
+    Page("reference/logs", site).type("journalctl", SERVERS, see="switched to the new key")
     Page("quorum", site).type("corosync-quorumtool", SERVERS, see=THREE)
     page.end()
 
@@ -351,7 +351,7 @@ def test_patroni(release: str, tmp_path: Path) -> None:
 
 def test_every_page_with_commands_is_tested() -> None:
     source = Path(__file__).read_text()
-    pages = [page for page in PAGES if page.parent.name in ("operating", "programming")]
+    pages = [page for page in PAGES if page.parent.name in ("operating", "programming", "reference")]
     left = [
         f"{page.parent.name}/{page.stem}".removeprefix("operating/")
         for page in pages

@@ -78,7 +78,7 @@ def string_literals() -> str:
 
 @pytest.mark.tier("test")
 def test_documented_log_messages_exist() -> None:
-    page = "".join((ROOT / "docs/operating" / name).read_text() for name in ("logs.md", "rdma.md"))
+    page = "".join((ROOT / "docs" / name).read_text() for name in ("reference/logs.md", "operating/rdma.md"))
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line
@@ -93,7 +93,7 @@ def test_documented_log_messages_exist() -> None:
 
 
 def test_documented_limits_exist() -> None:
-    page = (ROOT / "docs/operating/limits.md").read_text()
+    page = (ROOT / "docs/reference/limits.md").read_text()
     names = set(re.findall(r"`(?:[\w.]+\.)?([A-Z][A-Z_\d]{3,})`", page))
     assert len(names) > 100
     sources = [

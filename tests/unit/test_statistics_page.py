@@ -1,4 +1,4 @@
-"""docs/operating/statistics.md lists exactly the statistics keys that the daemon has."""
+"""docs/reference/statistics.md lists exactly the statistics keys that the daemon has."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from aisexec.services.corosync.cmap.stats_map import CONNECTION_KEYS
 from aisexec_ipc._histogram import Histogram
 from tests.harness.simulated import FAST
 
-PAGE = Path(__file__).parents[2] / "docs" / "operating" / "statistics.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "statistics.md"
 
 MEANS = ("mtt_rx_token", "avg_token_workload", "avg_backlog_calc")
 """Keys that exist only after the second token has arrived."""

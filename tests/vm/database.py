@@ -1,4 +1,4 @@
-"""Sets up two guests by following docs/operating/drbd.md and the pages that it refers to."""
+"""Sets up two guests by following docs/operating/storage.md and the pages that it refers to."""
 
 from __future__ import annotations
 
@@ -38,21 +38,21 @@ class Database:
         """Follow the page, with a fence device."""
         lab, (alpha, _) = self.lab, self.lab.guests
         lab.write("/etc/corosync/corosync.conf", cluster_with_fencing())
-        lab.run(replaced(example("drbd", "apt-get"), "apt-get install", "dpkg-query --show"))
+        lab.run(replaced(example("storage", "apt-get"), "apt-get install", "dpkg-query --show"))
         lab.write("/etc/drbd.d/global_common.conf", SLOW_DRBD)
-        lab.write("/etc/drbd.d/r0.res", replaced(example("drbd", "resource r0"), "/dev/sdb", DATA_DISK))
-        lab.write("/etc/corosync/drbd-fence-peer", example("drbd", "#!/bin/sh"), 0o755)
-        lab.run(example("drbd", "drbdadm create-md"))
-        alpha.run(example("drbd", "mkfs.ext4"), 2 * TIMEOUT)
-        lab.run(example("drbd", "drbdadm down"))
+        lab.write("/etc/drbd.d/r0.res", replaced(example("storage", "resource r0"), "/dev/sdb", DATA_DISK))
+        lab.write("/etc/corosync/drbd-fence-peer", example("storage", "#!/bin/sh"), 0o755)
+        lab.run(example("storage", "drbdadm create-md"))
+        alpha.run(example("storage", "mkfs.ext4"), 2 * TIMEOUT)
+        lab.run(example("storage", "drbdadm down"))
         version = alpha.run("ls /etc/postgresql").strip()
         settings = f"/etc/postgresql/{version}/main"
-        lab.write(f"{settings}/conf.d/listen.conf", example("drbd", "listen_addresses"))
+        lab.write(f"{settings}/conf.d/listen.conf", example("storage", "listen_addresses"))
         lab.run(f"echo 'host all postgres 192.0.2.254/32 trust' >>{settings}/pg_hba.conf")
-        service = replaced(example("drbd", "service db"), "standby = all", f"standby = all\n{SLOW_AGENT}")
+        service = replaced(example("storage", "service db"), "standby = all", f"standby = all\n{SLOW_AGENT}")
         service = replaced(service, "@15-main.service", f"@{version}-main.service\n{SLOW_UNIT}")
         lab.write("/etc/corosync/amf.conf", service)
-        lab.run(example("drbd", "aisctl config check") + "sync")
+        lab.run(example("storage", "aisctl config check") + "sync")
         self.find_active()
 
     def use_self_fencing(self) -> None:

@@ -134,7 +134,7 @@ def test_every_key_is_documented_and_its_default_valid() -> None:
 
 
 def test_reference_in_the_documentation_is_current() -> None:
-    page = "docs/operating/configuration.md"
+    page = "docs/reference/configuration.md"
     text = (ROOT / page).read_text(encoding="utf-8")
     assert replace_reference(text) == text, f"run python -m aisexec.config.document {page}"
 

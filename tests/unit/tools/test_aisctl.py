@@ -70,7 +70,7 @@ def test_advice_names_only_commands_that_exist():
 
 
 def test_the_manual_teaches_the_old_commands_only_as_such():
-    users = [page for page in PAGES if page.parent.name in ("operating", "programming")] + [
+    users = [page for page in PAGES if page.parent.name in ("operating", "programming", "reference")] + [
         ROOT / "README.md"
     ]
     teaching = {

@@ -13,7 +13,7 @@ from aisexec_tools.monitoring.exporter.metrics import FACTS
 from aisexec_tools.monitoring.exporter.statistics import PREFIX, STATISTICS
 from aisexec_tools.monitoring.top.kinds import Kind
 
-MANUAL: Final = Path(__file__).parents[3] / "docs" / "operating"
+MANUAL: Final = Path(__file__).parents[3] / "docs"
 
 
 def statistics() -> Iterator[str]:
@@ -40,9 +40,9 @@ def kinds() -> Iterator[str]:
 
 
 TABLES: Final[dict[str, tuple[str, Callable[[], Iterable[str]]]]] = {
-    "statistics": ("statistics.md", statistics),
-    "kinds": ("monitoring.md", kinds),
-    "facts": ("monitoring.md", facts),
+    "statistics": ("reference/statistics.md", statistics),
+    "kinds": ("operating/monitoring.md", kinds),
+    "facts": ("operating/monitoring.md", facts),
 }
 """The page and the generator of each table, keyed by the name in its marker lines."""
 

@@ -486,7 +486,7 @@ STATISTICS: Final = (
         "* events dropped because a client on this node read too slowly",
         "evt_lost_events_total",
     ),
-    Statistic("stats.amf.services", "* services in [amf.conf](amf.md)", "amf_services"),
+    Statistic("stats.amf.services", "* services in [amf.conf](../operating/amf.md)", "amf_services"),
     Statistic(
         "stats.amf.services_without_active",
         "* services with no active assignment known to this node",
