@@ -78,7 +78,7 @@ def string_literals() -> str:
 
 @pytest.mark.tier("test")
 def test_documented_log_messages_exist() -> None:
-    page = "".join((ROOT / "docs" / name).read_text() for name in ("reference/logs.md", "operating/rdma.md"))
+    page = (ROOT / "docs/reference/logs.md").read_text()
     tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line

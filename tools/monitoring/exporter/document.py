@@ -36,13 +36,13 @@ def kinds() -> Iterator[str]:
     """Yield the table of event kinds."""
     yield from ("| event | what it means | what to do |", "|---|---|---|")
     for kind in Kind:
-        yield f"| {kind.template} | {kind.meaning} | {kind.advice or 'nothing'} |"
+        yield f"| {kind.template} | {kind.meaning} | {kind.advice or 'Nothing.'} |"
 
 
 TABLES: Final[dict[str, tuple[str, Callable[[], Iterable[str]]]]] = {
     "statistics": ("reference/statistics.md", statistics),
-    "kinds": ("operating/monitoring.md", kinds),
-    "facts": ("operating/monitoring.md", facts),
+    "kinds": ("reference/statistics.md", kinds),
+    "facts": ("reference/statistics.md", facts),
 }
 """The page and the generator of each table, keyed by the name in its marker lines."""
 

@@ -136,7 +136,8 @@ FACTS: Final = (
     Fact(
         "quorum_device_voting",
         (),
-        "1 while the quorum device votes for this node's partition; absent without a device",
+        "1 while the quorum device votes for this node's partition; the metric exists only with a quorum"
+        " device",
         _device,
     ),
     Fact("ring_members", (), "Nodes in the ring", lambda r: [((), len(r.members))]),
@@ -180,37 +181,40 @@ FACTS: Final = (
     Fact(
         "cluster_health",
         ("state",),
-        "1 for the cluster's state as seen from this node: healthy, degraded, failed, stopped or unknown",
+        "1 if this node sees the cluster in the labelled state: healthy, degraded, failed, stopped or"
+        " unknown",
         lambda reading: _one_of((), reading.health.state),
     ),
     Fact(
         "durable_health",
         ("state",),
-        "1 for the state of durable state on this node: healthy, degraded, failed, stopped or unknown",
+        "1 if this node's durable storage is in the labelled state: healthy, degraded, failed, stopped or"
+        " unknown",
         lambda reading: _one_of((), reading.health.durable.state),
     ),
     Fact(
         "node_state",
         ("node", "name", "state"),
-        "1 for the node's state: online, standby, maintenance, lost, off or unknown",
+        "1 if the node is in the labelled state: online, standby, maintenance, lost, off or unknown",
         _node_states,
     ),
     Fact(
         "service_health",
         ("service", "state"),
-        "1 for the service's state: healthy, degraded, failed, stopped or unknown",
+        "1 if the service is in the labelled state: healthy, degraded, failed, stopped or unknown",
         _service_states,
     ),
     Fact(
         "service_state",
         ("service",),
-        "The service's state as a number: 0 healthy or stopped on purpose, 1 degraded, 2 failed or unknown",
+        "0 if the service is healthy or stopped on purpose, 1 if it is degraded, and 2 if it is failed or"
+        " unknown",
         lambda reading: (((plain(each.name),), NUMBERS[each.state]) for each in reading.health.services),
     ),
     Fact(
         "service_role",
         ("service", "name", "role"),
-        "Always 1; the service is active or standby on the node with this name",
+        "Always 1; the labels name a service, a node, and the service's role there (active or standby)",
         _roles,
     ),
     Fact(

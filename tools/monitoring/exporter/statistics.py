@@ -97,22 +97,22 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.memb_merge_detect_{direction:tx,rx}",
-        "MERGE DETECT messages, which an idle ring sends to find other partitions",
+        "MERGE DETECT messages sent and received; an idle ring sends them to find other partitions",
         "totem_merge_detects_total",
     ),
     Statistic(
         "stats.srp.token_hold_cancel_{direction:tx,rx}",
-        "HOLD CANCEL messages, which a member of an idle ring sends to request the token",
+        "HOLD CANCEL messages sent and received; a member of an idle ring sends one to request the token",
         "totem_hold_cancels_total",
     ),
     Statistic(
         "stats.srp.{state:operational,gather,commit,recovery}_entered",
-        "times this node entered the Totem state",
+        "number of times this node entered each state of the Totem protocol",
         "totem_state_entries_total",
     ),
     Statistic(
         "stats.srp.{state:operational,gather,commit,recovery}_token_lost",
-        "token timeouts in the Totem state",
+        "token timeouts in each state of the Totem protocol",
         "totem_token_losses_total",
     ),
     Statistic(
@@ -143,32 +143,34 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.mtt_rx_token",
-        "token rotation time in milliseconds, mean of the last 100 (u32)",
+        "mean time in milliseconds of the token's last 100 rotations (u32)",
         "totem_token_interval_seconds",
         MILLI,
     ),
     Statistic(
         "stats.srp.avg_token_workload",
-        "milliseconds from receiving the token to forwarding it, mean of the last 100 (u32)",
+        "mean time in milliseconds for which this node held the token, over the last 100 rotations (u32)",
         "totem_token_workload_seconds",
         MILLI,
     ),
     Statistic(
         "stats.srp.avg_backlog_calc",
-        "frames queued when the token arrived, mean of the last 100 (u32)",
+        "mean number of frames waiting to be sent when the token arrived, over the last 100 rotations"
+        " (u32)",
         "totem_backlog_frames",
     ),
     Statistic(
         "stats.srp.token_hold_us_below_{le=N}",
-        "* histogram of the microseconds from receiving the token to forwarding it, excluding holds on an"
-        " idle ring",
+        "* histogram of the microseconds for which this node held the token; deliberate holds on an idle"
+        " ring are not counted",
         "totem_token_hold_seconds",
         MICRO,
     ),
     Statistic("stats.srp.token_hold_us_sum", "* sum of the token hold times"),
     Statistic(
         "stats.srp.token_hold_us_longest.{cause=KIND}",
-        "* longest token hold time in microseconds, by cause; only holds of 1 ms or more",
+        "* longest time in microseconds for which this node held the token, by cause; times below 1 ms are"
+        " ignored",
         "totem_token_hold_longest_seconds",
         MICRO,
     ),
@@ -184,7 +186,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.surveys",
-        "* memberships formed by probing the connectivity between all nodes",
+        "* memberships that were formed after a test of which nodes can reach each other",
         "totem_surveys_total",
     ),
     Statistic(
@@ -194,12 +196,12 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.broken_pairs_seen",
-        "* times a broken path between two nodes was detected",
+        "* number of times a broken path between two nodes was detected",
         "totem_broken_pairs_seen_total",
     ),
     Statistic(
         "stats.srp.exclusions",
-        "* times nodes were excluded because of broken links",
+        "* number of times nodes were excluded because of broken links",
         "totem_exclusions_total",
     ),
     Statistic(
@@ -218,8 +220,8 @@ STATISTICS: Final = (
     Statistic("stats.pg.msg_reserved", "frames in the send queue (u32)", "totem_send_queue_frames"),
     Statistic(
         "stats.schedmiss.0.timestamp",
-        "time of the last scheduling pause of the daemon, in milliseconds since 1970; index 0 is the latest"
-        " of ten",
+        "time of the daemon's last scheduling pause, in milliseconds since 1970; indexes 1 to 9 hold"
+        " earlier pauses",
         "not_scheduled_timestamp_seconds",
         MILLI,
     ),
@@ -269,14 +271,18 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.net.handshakes_sent",
-        "* handshake frames sent, with which nodes of an encrypted cluster prove that they are alive",
+        "* handshake frames sent; the nodes of an encrypted cluster use them to prove that they are alive",
         "network_handshakes_total",
     ),
-    Statistic("stats.net.own_echoes", "* this node's own multicasts, looped back by the kernel"),
+    Statistic("stats.net.own_echoes", "* multicasts that this node sent and the kernel returned to it"),
     Statistic("stats.net.test_dropped", "* frames dropped on purpose by a test"),
     Statistic(f"{LINK}enabled", "1 if link L to node N is configured (u8)", "link_enabled"),
     Statistic(f"{LINK}connected", "1 while the link is up (u8)", "link_up"),
-    Statistic(f"{LINK}mtu", "frame bytes that fit in one datagram on the link (u32)", "link_mtu_bytes"),
+    Statistic(
+        f"{LINK}mtu",
+        "size in bytes of the largest frame that fits in one datagram on the link (u32)",
+        "link_mtu_bytes",
+    ),
     Statistic(
         f"{LINK}latency_ave",
         "mean round-trip time of the link in microseconds (u32)",
@@ -295,9 +301,11 @@ STATISTICS: Final = (
         "link_latency_max_seconds",
         MICRO,
     ),
-    Statistic(f"{LINK}latency_samples", "number of pings in the latency figures (u32)"),
+    Statistic(f"{LINK}latency_samples", "number of pings from which the latency was computed (u32)"),
     Statistic(
-        f"{LINK}{{state:up,down}}_count", "times the link came up and went down (u32)", "link_changes_total"
+        f"{LINK}{{state:up,down}}_count",
+        "number of times the link came up and went down (u32)",
+        "link_changes_total",
     ),
     Statistic(
         f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_packets",
@@ -318,12 +326,12 @@ STATISTICS: Final = (
     ),
     Statistic(
         f"{LINK}rx_total_retries",
-        "send retries on the link; the misleading key name is corosync's",
+        "send retries on the link; the key is named `rx` only because corosync names it so",
         "link_retries_total",
     ),
     Statistic(
         "stats.knet.handle.tx_uncompressed_packets",
-        "packets sent uncompressed because compression did not pay",
+        "packets sent uncompressed because compression did not make them smaller",
     ),
     Statistic(
         "stats.knet.handle.{direction:tx,rx}_compressed_{what:packets,original_bytes,size_bytes}",
@@ -341,14 +349,15 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.loop.gap_us_below_{le=N}",
-        "* histogram of the microseconds between two polls of the sockets, excluding idle time",
+        "* histogram of the microseconds for which the daemon was busy between two polls of its sockets",
         "loop_gap_seconds",
         MICRO,
     ),
     Statistic("stats.loop.gap_us_sum", "* sum of the times between polls"),
     Statistic(
         "stats.loop.gap_us_longest.{cause=KIND}",
-        "* longest time between two polls in microseconds, by cause; only gaps of 1 ms or more",
+        "* longest time in microseconds between two polls of the sockets, by cause; times below 1 ms are"
+        " ignored",
         "loop_gap_longest_seconds",
         MICRO,
     ),
@@ -360,7 +369,7 @@ STATISTICS: Final = (
     Statistic("stats.loop.frames_per_receive_sum", "* total frames read in batches"),
     Statistic(
         "stats.loop.waits_for_readers",
-        "* times the token was held longer because local clients read too slowly",
+        "* number of times the token was held longer because local clients read too slowly",
         "loop_waits_for_readers_total",
     ),
     Statistic("stats.gc.collections", "* Python garbage collections", "gc_collections_total"),
@@ -379,7 +388,7 @@ STATISTICS: Final = (
     Statistic("stats.gc.us_each_sum", "* sum of the garbage collection times"),
     Statistic(
         "stats.gc.not_after_token",
-        "* garbage collections that could not be deferred until the token was forwarded",
+        "* garbage collections that had to run at once, instead of right after the token was forwarded",
         "gc_not_after_token_total",
     ),
     Statistic("stats.ipcs.global.active", "open client connections", "connections"),
@@ -407,47 +416,48 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.ipcs.global.turns_cut",
-        "* event loop turns that reached their time limit with client requests still pending",
+        "* event loop iterations that reached their time limit before all client requests were handled",
         "loop_turns_cut_total",
     ),
     Statistic(
         "stats.ipcs.global.requests_per_turn_below_{le=N}",
-        "* histogram of the requests handled in one event loop turn",
+        "* histogram of the requests handled in one event loop iteration",
         "loop_requests_per_turn",
     ),
-    Statistic("stats.ipcs.global.requests_per_turn_sum", "* total requests handled in event loop turns"),
+    Statistic(
+        "stats.ipcs.global.requests_per_turn_sum",
+        "* total requests handled in all event loop iterations",
+    ),
     Statistic(
         "stats.ipcs.global.events_per_notification_below_{le=N}",
         "* histogram of the events delivered to a client per notification",
         "loop_events_per_notification",
     ),
     Statistic("stats.ipcs.global.events_per_notification_sum", "* total events delivered with notifications"),
+    Statistic(f"{CLIENT}procname", "the client's process name (str)"),
     Statistic(
-        f"{CLIENT}procname",
-        "the client's process name (str); service 0 is cmap, 1 cfg, 2 cpg, 3 quorum, 5 votequorum, 17 evs,"
-        " 18 clm, 19 ckpt, 20 evt, 21 lck, 22 msg, 23 amf, 25 kv. `ID` is the connection number; corosync"
-        " shows a memory address there",
-    ),
-    Statistic(
-        f"{CLIENT}{{what:requests,responses,dispatched}}", "the connection's requests, responses and events"
+        f"{CLIENT}{{what:requests,responses,dispatched}}",
+        "number of requests, responses and events on the connection",
     ),
     Statistic(
         f"{CLIENT}{{what:queueing,queued,sent}}",
-        "1 while events are queued because the client is not reading (i32); events queued now; events sent"
-        " from the queue (u32)",
+        "`queueing` (i32) is 1 while the client is behind in reading events. `queued` (u32) counts the"
+        " waiting events, and `sent` counts the events sent from that queue",
     ),
     Statistic(
         f"{CLIENT}{{what:invalid_request,overload}}",
-        "requests rejected as invalid; requests deferred by overload",
+        "`invalid_request` counts invalid requests, and `overload` counts requests that were deferred"
+        " because of overload",
     ),
     Statistic(
         f"{CLIENT}{{what:flow_control,flow_control_count}}",
-        "2 while the client may not multicast (u32); number of changes of that state",
+        "`flow_control` (u32) is 2 while the client may not multicast, and `flow_control_count` counts how"
+        " often that value changed",
     ),
     Statistic(
         f"{CLIENT}{{what:send_retries,recv_retries}}",
-        "notifications delayed because the client's socket was full; reads that found a request not yet"
-        " written",
+        "`send_retries` counts sends that were delayed because the client's buffer was full."
+        " `recv_retries` counts reads that found no request",
     ),
     Statistic("stats.cfg.reloads", "* configuration reloads", "cfg_reloads_total"),
     Statistic(
@@ -460,10 +470,14 @@ STATISTICS: Final = (
     ),
     Statistic("stats.cpg.groups", "* process groups in the cluster", "cpg_groups"),
     Statistic("stats.cpg.processes", "* members of process groups in the cluster", "cpg_processes"),
-    Statistic("stats.cpg.joins_put_off", "* joins answered with TRY_AGAIN", "cpg_joins_put_off_total"),
+    Statistic(
+        "stats.cpg.joins_put_off",
+        "* requests to join a process group that were answered with TRY_AGAIN",
+        "cpg_joins_put_off_total",
+    ),
     Statistic(
         "stats.cpg.iterations_dropped",
-        "* group iterations dropped because a limit was reached",
+        "* listings of process groups that the daemon discarded because a limit was reached",
         "cpg_iterations_dropped_total",
     ),
     Statistic("stats.evs.groups", "* EVS groups joined by clients on this node", "evs_groups"),
@@ -489,17 +503,25 @@ STATISTICS: Final = (
     Statistic("stats.amf.services", "* services in [amf.conf](../operating/amf.md)", "amf_services"),
     Statistic(
         "stats.amf.services_without_active",
-        "* services with no active assignment known to this node",
+        "* services that are not active on any node, as far as this node knows",
         "amf_services_without_active",
     ),
-    Statistic("stats.amf.assignments", "* active and standby assignments in the cluster", "amf_assignments"),
-    Statistic("stats.amf.restarts", "* component restarts on this node", "amf_restarts_total"),
+    Statistic(
+        "stats.amf.assignments",
+        "* active and standby roles that are assigned to services in the cluster",
+        "amf_assignments",
+    ),
+    Statistic(
+        "stats.amf.restarts",
+        "* restarts of components, such as programs, on this node",
+        "amf_restarts_total",
+    ),
     Statistic(
         "stats.amf.failovers",
-        "* service failures that caused a failover, in the cluster",
+        "* failovers in the cluster that were caused by a service failure",
         "amf_failovers_total",
     ),
-    Statistic("stats.amf.switchovers", "* planned service moves, in the cluster", "amf_switchovers_total"),
+    Statistic("stats.amf.switchovers", "* planned moves of services in the cluster", "amf_switchovers_total"),
     Statistic(
         "stats.amf.components",
         "* components, such as processes and virtual IPs, running on this node",
@@ -507,7 +529,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.amf.units_failed",
-        "* failed service units in the cluster, which get no assignment until they are repaired",
+        "* failed service units in the cluster; a unit gets no work until its failure is cleared",
         "amf_failed_units",
     ),
     Statistic(
@@ -522,19 +544,20 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.amf.takeover_ms_last",
-        "* duration of the last takeover: how long the service had no active assignment",
+        "* milliseconds for which the service was not active during the last takeover",
         "amf_takeover_last_seconds",
         MILLI,
     ),
     Statistic(
         "stats.amf.takeover_ms_max",
-        "* duration of the longest takeover",
+        "* duration of the longest takeover in milliseconds",
         "amf_takeover_longest_seconds",
         MILLI,
     ),
     Statistic(
         "stats.amf.lease_ms_left",
-        "* remaining lease: how long this node may keep running its services if it loses contact now",
+        "* milliseconds for which this node may keep its services if it loses contact now (the remaining"
+        " lease)",
         "amf_lease_seconds",
         MILLI,
     ),
@@ -547,7 +570,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.lck.deadlocks",
-        "* lock requests of local clients refused because of a deadlock",
+        "* lock requests from clients on this node that were refused because of a deadlock",
         "lck_deadlocks_total",
     ),
     Statistic("stats.lck.lost", "* locks lost by clients on this node", "lck_lost_total"),
@@ -573,7 +596,7 @@ STATISTICS: Final = (
     Statistic("stats.msg.sent", "* messages sent by clients on this node", "msg_sent_total"),
     Statistic(
         "stats.msg.full",
-        "* messages of local clients refused because the queue was full",
+        "* messages from clients on this node that were refused because the queue was full",
         "msg_refused_full_total",
     ),
     Statistic("stats.msg.read", "* messages read by clients on this node", "msg_read_total"),
@@ -595,15 +618,19 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.durable.changes_unsaved",
-        "* durable changes that are not committed yet, and whose clients are waiting",
+        "* durable changes that clients are waiting for, because they are not committed yet",
         "durable_unsaved_changes",
     ),
     Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),
     Statistic("stats.kv.keys", "* keys in the key-value store", "kv_keys"),
-    Statistic("stats.kv.bytes", "* bytes in its keys and values", "kv_bytes"),
-    Statistic("stats.kv.leases", "* its leases", "kv_leases"),
-    Statistic("stats.kv.revision", "* its revision on this node", "kv_revision"),
-    Statistic("stats.kv.watches", "* the watches of this node's clients", "kv_watches"),
+    Statistic("stats.kv.bytes", "* bytes of all keys and values in the key-value store", "kv_bytes"),
+    Statistic("stats.kv.leases", "* leases in the key-value store", "kv_leases"),
+    Statistic("stats.kv.revision", "* revision of the key-value store on this node", "kv_revision"),
+    Statistic(
+        "stats.kv.watches",
+        "* watches that clients on this node have on the key-value store",
+        "kv_watches",
+    ),
     Statistic("stats.ckpt.checkpoints", "* checkpoints in the cluster", "ckpt_checkpoints"),
     Statistic("stats.ckpt.sections", "* checkpoint sections in the cluster", "ckpt_sections"),
     Statistic("stats.ckpt.bytes", "* bytes in checkpoints", "ckpt_bytes"),
@@ -614,7 +641,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.ckpt.operations_under_way",
-        "* checkpoint operations of local clients that are in flight",
+        "* unfinished checkpoint operations of clients on this node",
         "ckpt_operations_under_way",
     ),
     Statistic(

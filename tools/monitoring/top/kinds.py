@@ -29,8 +29,8 @@ class Kind(Enum):
         "message delivery paused for N s since ...",
         "The nodes had to agree on a new membership. No messages were delivered meanwhile, so clients"
         " waited.",
-        "If the pause is too long for your applications, see the log for the duration of each phase, and"
-        " `aisexec --explain` for the settings that determine it.",
+        "If the pause is too long, see the log for the duration of each phase. `aisexec --explain` shows"
+        " the timeouts that determine the pause.",
     )
     LINK_DOWN = (
         "link N to NODE is DOWN",
@@ -40,7 +40,7 @@ class Kind(Enum):
     LINK_UP = ("link N to NODE is up", "The link carries traffic again.", "")
     QUORUM_LOST = (
         "quorum LOST: activity is blocked",
-        "This partition has too few votes. Operations that need quorum block, and services are stopped.",
+        "This partition has too few votes. Services are stopped, and calls that need quorum have to wait.",
         "Start the missing nodes or repair the network. `corosync-quorumtool` shows the votes.",
     )
     QUORUM_REGAINED = (
@@ -51,7 +51,7 @@ class Kind(Enum):
     STATE_WAITS = (
         "durable state is waiting for NODE",
         "That node may have newer durable state. Clients cannot use durable state until it rejoins.",
-        "Start that node. If it or its disk is permanently lost, run `aisctl state go-on`.",
+        "Start that node. If its data is permanently lost, run `aisctl state go-on`.",
     )
     STATE_GOES_ON = ("durable state is available again", "Clients can use durable state again.", "")
     DEVICE_SILENT = (
@@ -79,7 +79,7 @@ class Kind(Enum):
     )
     SERVICE = (
         "SERVICE on NODE: ...",
-        "AMF has started, stopped or moved a service.",
+        "The cluster has started, stopped or moved a service.",
         "Run `aisctl service why SERVICE` to see why.",
     )
 
