@@ -65,13 +65,14 @@ def test_installation(site: Site) -> None:
     page.type_at_once("apt-get install ./aisexec", SERVERS, keys=YES)
 
     page.type_with("aisctl init", "alpha", {"192.0.2.2": "192.0.2.2 gamma=192.0.2.3 --name example"})
-    setup = Page("installation", site)
-    setup.type("scp -p", "alpha")
-    setup.type_with("scp -p", "alpha", {"192.0.2.2": "192.0.2.3"})
-    setup.type("systemctl enable --now corosync", SERVERS)
+    page.type("scp -p", "alpha")
+    page.type_with("scp -p", "alpha", {"192.0.2.2": "192.0.2.3"})
+    page.type("systemctl enable --now corosync", SERVERS)
     page.type("corosync-quorumtool", SERVERS, see=THREE)
     page.type("aisexec-top", "alpha", never_exits=True)
 
+    for command in ("ssh root@", "systemctl disable --now nginx", "ssh root@", "aisctl config apply"):
+        page.skip(command, "needs nginx: tests/drop_in/test_readme.py runs the same commands")
     for command in ("python3 -m venv", "/opt/aisexec/bin/pip install"):
         page.skip(command, "needs a checkout: tests/drop_in/test_wheels.py installs with pip")
     for command in ("make install", "systemctl daemon-reload"):
@@ -169,7 +170,7 @@ def test_backup(site: Site) -> None:
     page.type("tar -xzf", "gamma")
     page.type("systemctl restart corosync", "gamma")
     page.type("corosync-quorumtool", SERVERS, see=THREE)
-    for command in ("backup", "restore", "list", "show", "show", "show"):
+    for command in ("backup", "restore", "list", "show", "show"):
         page.skip(f"aisctl state {command}", "needs durable state: tests/cluster/test_stored_state.py")
     page.end()
 

@@ -127,6 +127,6 @@ def test_quick_start(site: Site) -> None:
 
 
 def test_the_manual_has_the_same_commands() -> None:
-    (setup,) = (page for page in PAGES if page.name == "setup.md")
+    (setup,) = (page for page in PAGES if page.name == "installation.md")
     assert commands(setup) == commands()
     assert block("service web", setup) == block("service web")
