@@ -60,7 +60,7 @@ def test_drbd_is_promoted_before_it_is_mounted(tmp_path: Path, with_program: boo
     place.mkdir()
     service = (
         re.sub("unit = .*", "run = /bin/sleep 1000" if with_program else "", page[0])
-        .replace("/dev/drbd0 /srv/pg", f"/run/drbd0 {place}")
+        .replace("/dev/drbd0 /var/lib/postgresql", f"/run/drbd0 {place}")
         .replace("192.0.2.11", VIRTUAL)
         .replace("alpha beta", "node1 node2")
     )
