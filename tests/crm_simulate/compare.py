@@ -1,6 +1,15 @@
 """Decides whether an import does the same as Pacemaker.
 
-docs/operating/coming-from-pacemaker.md defines "the same".
+The events are the start of all nodes, and the loss and return of each node. Quorum is kept, and every
+replica has the same promotion score. "The same" means that after each event:
+
+* Each resource runs, and is promoted, on the same nodes. If Pacemaker's scores for several nodes are equal,
+  each of these nodes is right: Pacemaker is then denied the others, and everything else must still agree.
+  A difference of 1 is no tie.
+* Each start and promotion waits for the same other actions. Waiting for a clone means waiting for at least
+  one of its copies, although Pacemaker may wait for all that are starting.
+
+The inputs must not be newer than the installed crm_simulate.
 """
 
 from __future__ import annotations
