@@ -1,6 +1,7 @@
-"""Rule CHANGE: which charter a term adds, and when it drops the others.
+"""Rule CHANGE: when a term adds a new charter, and when it commits that charter by dropping the old ones.
 
-The functions follow `may_change` and `change` in tests/model/ledger.pml.
+This resembles Raft's joint consensus. The functions follow `may_change` and `change` in
+tests/model/ledger.pml.
 """
 
 from __future__ import annotations
@@ -17,11 +18,14 @@ from aisexec.services.ledger.decision import Decision
 from aisexec.services.ledger.facts import Facts
 
 CHARTERS_MAX: Final = 32
-"""A term that has this many charters adds no other until it can commit one."""
+"""The limit on a term's charters. At the limit, the term adds no charter until a commit shrinks the set."""
 
 
 def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
-    """Return the charter that the members call for, or None if their voters and the term's both differ."""
+    """Return the charter that combines the members' configurations.
+
+    Return None if `_voters` yields no voter set of which the members are a majority.
+    """
     members, has_vote = facts.ring.members, facts.voted_since < inf
     voters = next((one for one in _voters(facts) if one.is_majority(members, with_device=has_vote)), None)
     if voters is None:
@@ -35,7 +39,8 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
         any(wish.requires_fence for wish in wishes),
         takeover,
     )
-    # An absent node keeps its maintenance, so that a restart of its daemon changes no charter.
+    # A node stays in maintenance while it is absent, so that restarting its daemon does not change the
+    # charter.
     absent = {nodeid for one in charters.each for nodeid in one.unleased} & {*decision.awaited(Use.SERVICES)}
     unleased = absent.union(*(wish.unleased for wish in wishes)) & voters.nodes
     needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
@@ -43,7 +48,11 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
 
 
 def _voters(facts: Facts) -> Iterator[Voters]:
-    """Yield the voters that all members' files have, and then the term's, each only if it is unique."""
+    """Yield the candidate voter sets for the next charter, the preferred one first.
+
+    The first is the configured set, if all members agree on it. The second is the current set, if all
+    charters of the term agree on it.
+    """
     ring, charters = facts.ring, facts.memory.charters
     wished = {wish.voters for wish in ring.peers.values()}
     if expected := max(one.expected_nodes for one in ring.statuses.values()):
@@ -55,13 +64,13 @@ def _voters(facts: Facts) -> Iterator[Voters]:
 
 
 def next_change(facts: Facts, decision: Decision) -> Charters | None:
-    """Return the set that the term's members should adopt next, or None."""
+    """Return the set of charters that the members should adopt next, or None if no change is due."""
     charters, wanted = facts.memory.charters, wanted_charter(facts, decision)
     if wanted is None:
         return None
     if wanted not in charters.each:
         return charters.with_charters([wanted]) if len(charters.each) < CHARTERS_MAX else None
-    # A member of release 1.4.0 stores no charter, so the doubt lasts until it has been upgraded.
+    # A member of release 1.4.0 stores no charter, so `is_doubted` stays set until it has been upgraded.
     committed = Charters((wanted,), is_doubted=facts.ring.statuses.keys() != facts.ring.peers.keys())
     if committed == charters or not may_commit(facts, decision, wanted):
         return None
@@ -69,46 +78,50 @@ def next_change(facts: Facts, decision: Decision) -> Charters | None:
 
 
 def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
-    """Return True if nothing but the members' disks and guards holds up a commit."""
-    # A node that is proven off and is being removed counts as having stored (assumption 1).
+    """Return True if `wanted` can be committed as soon as all members have stored it and comply with it."""
+    # A node that is proven off, and that `wanted` removes, counts as having stored the charter (assumption 1
+    # in docs/internals/ledger.md).
     proven = {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
     disks = facts.ring.statuses.keys() | (proven - wanted.voters.nodes)
     return is_clear(decision) and covers(facts.memory.charters.with_charters([wanted]), disks)
 
 
 def is_clear(decision: Decision) -> bool:
-    """Return True if no absent node holds anything by a charter that is about to be dropped."""
+    """Return True if all absent nodes are released, so that none holds anything under an old charter."""
     return decision.clear == Use.ALL
 
 
 def covers(charters: Charters, disks: Set[int]) -> bool:
-    """Return True if every later term will have one of these disks, and so will learn of the new charter."""
+    """Return True if every later majority includes a node in `disks`, and so learns of the new charter."""
     return charters.covers(disks)
 
 
 def is_stored(facts: Facts) -> bool:
-    """Return True if no member can restart without the charter that is about to be the only one."""
+    """Return True if every member has synced the current set of charters to its disk."""
     ring = facts.ring
     return all(ring.statuses[nodeid].stored == ring.changes for nodeid in ring.peers)
 
 
 def is_obeyed(facts: Facts, wanted: Charter) -> bool:
-    """Return True if no member holds anything that would outlast a wait by this charter."""
+    """Return True if every member has reported that it holds only what `wanted` allows."""
     position = facts.memory.charters.each.index(wanted)
     return all(position in facts.ring.statuses[nodeid].obeys for nodeid in facts.ring.peers)
 
 
 def obeyed_at(facts: Facts, charter: Charter) -> float:
-    """Return from when this node holds nothing that one of its charters forbids. That may be never.
+    """Return the time from which this node holds only what `charter` allows, or infinity if unknown.
 
-    The node has followed the strictest of its set since `restricted_at`. Before, it may have followed any.
+    Since `restricted_at`, the node has followed the strictest charter of its set. What it acquired earlier
+    may rest on any charter of the set.
     """
     here, charters = facts.nodeid, facts.memory.charters
     lost = Use(sum(use for use in Use.ALL if _loses(charters, charter, here, use)))
-    is_dropped = here in charters.nodes - charter.voters.nodes  # by that charter, nobody would wait for it
+    # If the charter does not list this node, the other nodes would not wait for it before a takeover.
+    is_dropped = here in charters.nodes - charter.voters.nodes
     if is_dropped or (Use.SERVICES in lost and facts.services.may_run_unleased):
         return inf
-    # Lock clients learn of a lease only when they next ask, and a paused guard counts on its fence.
+    # In these cases the old lease must run out first. Lock clients learn of a new lease only with their next
+    # request, and a paused guard process may still rely on being fenced.
     counts_on_fence = any(one.requires_fence > charter.requires_fence for one in charters.each)
     if Use.LOCKS in lost or counts_on_fence or charter.lease_ms / 1000 < charters.awaited_lease:
         return facts.restricted_at + charters.awaited_lease

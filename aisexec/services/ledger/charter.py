@@ -1,4 +1,4 @@
-"""The charter: the one value that says who votes, how long a lease lasts, and what a takeover needs."""
+"""The charter is the agreed cluster configuration: the voters, the lease and the takeover policy."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 
 class Use(IntFlag):
-    """A kind of thing that a node can hold. An absent node is released separately for each."""
+    """A kind of resource that a node can hold. An absent node is released separately for each kind."""
 
     NONE = 0
     LOCKS = 1
@@ -22,25 +22,25 @@ class Use(IntFlag):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Voters:
-    """The part of a charter on which all members' files must agree."""
+    """The quorum configuration in a charter. It changes only if all members' configuration files agree."""
 
     votes: tuple[tuple[int, int], ...]
     """Pairs of a node id and its votes, sorted."""
     tie_breaker: int = 0
-    """The node whose half wins an even split, or 0."""
+    """The id of the node whose partition wins an even split, or 0 if there is no tie breaker."""
     device: int = 0
     """The votes of the quorum device."""
     is_proof_only: bool = False
-    """True if two partitions can have quorum at once, so that no lease can release a node."""
+    """True if two partitions can have quorum at once. A takeover then needs proof, such as a fence."""
     stands_alone: bool = False
-    """True for the only node and for `two_node`, where a node keeps what it holds when it is cut off."""
+    """True in a one-node or `two_node` cluster, where an isolated node keeps what it holds."""
 
     @property
     def nodes(self) -> frozenset[int]:
         return frozenset(nodeid for nodeid, _ in self.votes)
 
     def has_most_votes(self, nodes: Set[int], *, with_device: bool) -> bool:
-        """Return True for more than half of the votes, or for half with the tie breaker."""
+        """Return True if the nodes have more than half of the votes, or half including the tie breaker."""
         present = sum(votes for nodeid, votes in self.votes if nodeid in nodes) + self.device * with_device
         return 2 * present + (self.tie_breaker in nodes) > sum(votes for _, votes in self.votes) + self.device
 
@@ -51,37 +51,40 @@ class Voters:
         return self.has_most_votes(nodes, with_device=with_device)
 
     def covers(self, nodes: Set[int]) -> bool:
-        """Return True if every majority has one of these nodes. The device has no disk to count."""
+        """Return True if every possible majority includes one of these nodes.
+
+        The quorum device's vote is left out, because the device stores no charter.
+        """
         return self.nodes <= nodes if self.is_proof_only else self.has_most_votes(nodes, with_device=False)
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Charter:
-    """The settings by which all nodes act. Configuration files and maintenance only propose one."""
+    """The settings that all nodes obey. Configuration files and maintenance mode only propose a charter."""
 
     voters: Voters
     lease_ms: int
     device_ms: int = 0
-    """How long a node may count the device's vote after the device has given it to others."""
+    """How long a node may still count the quorum device's vote after the device has voted for other nodes."""
     requires_fence: bool = False
     takeover: Use = Use.NONE
-    """What `two_node_takeover` lets either node take by time, at the risk of two holders."""
+    """The uses that `two_node_takeover` lets a node take over without proof, at the risk of two holders."""
     unleased: tuple[int, ...] = ()
     """The nodes in maintenance, whose services need no lease."""
 
     def kept_by(self, nodeid: int) -> Use:
-        """Return what a node keeps without a lease, whatever happens to the others."""
+        """Return the uses that a node keeps indefinitely, even when it is isolated."""
         is_alone = self.voters.stands_alone and nodeid in self.voters.nodes
         return Use.ALL & ~self.takeover if is_alone else Use.NONE
 
     def unleased_for(self, nodeid: int) -> Use:
-        """Return what a node may use without a lease."""
+        """Return the uses that a node may hold without a lease, including its services in maintenance."""
         return self.kept_by(nodeid) | (Use.SERVICES if nodeid in self.unleased else Use.NONE)
 
     def proof_for(self, nodeid: int) -> Use:
-        """Return what only proof takes from a node.
+        """Return the uses that may be taken over from a node only after proof, such as a fence.
 
-        Invariant: this includes `unleased_for`, because no wait outlasts a node that has no lease.
+        Invariant: the result includes `unleased_for`, because a node without a lease never stops by itself.
         """
         needs_proof = self.voters.is_proof_only and nodeid in self.voters.nodes
         uses = self.unleased_for(nodeid) | (Use.ALL & ~self.takeover if needs_proof else Use.NONE)
@@ -90,16 +93,16 @@ class Charter:
 
 
 class Charters(NamedTuple):
-    """The charters that some partition may be acting by. Each answer is the strictest of theirs.
+    """The set of charters that may be in force in some partition. The methods give the strictest answer.
 
-    Invariant: the sets of any two terms share a charter, because one is dropped only after disks that cover
-    have its successor (rule CHANGE).
+    Invariant: the sets of any two terms share a charter. A charter is dropped only after every possible
+    majority includes a node that has stored its successor (rule CHANGE).
     """
 
     each: tuple[Charter, ...]
-    """The charters, sorted and never none."""
+    """The charters, sorted. There is at least one."""
     is_doubted: bool = False
-    """True if a charter may have been lost with a disk, so that every node needs proof (rule EMPTY)."""
+    """True if a charter may have been lost with a disk. Every takeover then needs proof (rule EMPTY)."""
 
     def with_charters(self, others: Iterable[Charter]) -> Charters:
         return self._replace(each=tuple(sorted({*self.each, *others})))
@@ -115,28 +118,31 @@ class Charters(NamedTuple):
 
     @property
     def is_changing(self) -> bool:
-        """True until a commit has left one charter and no doubt."""
+        """True while a commit is needed, because the set has several charters or `is_doubted` is set."""
         return self.is_doubted or len(self.each) > 1
 
     def is_majority(self, nodes: Set[int], *, with_device: bool) -> bool:
-        """Rule TERM: return True if the nodes are a majority by every charter."""
+        """Rule TERM: return True if the nodes are a majority under every charter."""
         return all(one.voters.is_majority(nodes, with_device=with_device) for one in self.each)
 
     def covers(self, nodes: Set[int]) -> bool:
         return all(one.voters.covers(nodes) for one in self.each)
 
     def lists(self, nodeid: int) -> bool:
-        """Rule LEASE: return True if a node may hold anything. Others await only listed nodes."""
+        """Rule LEASE: return True if every charter lists the node.
+
+        Only such a node may hold resources, because a partition waits only for the nodes that it knows.
+        """
         return all(nodeid in one.voters.nodes for one in self.each)
 
     @property
     def own_lease(self) -> float:
-        """Rule LEASE: the seconds that a node may use. By any charter, the others wait longer."""
+        """Rule LEASE: the shortest lease of the set, in seconds. A node applies it to its own resources."""
         return min(one.lease_ms for one in self.each) / 1000
 
     @property
     def awaited_lease(self) -> float:
-        """Rule RELEASE: the seconds that an absent node may be using, whichever charter it has."""
+        """Rule RELEASE: the longest lease of the set, in seconds. A node assumes it for absent nodes."""
         return max(one.lease_ms for one in self.each) / 1000
 
     def kept_by(self, nodeid: int) -> Use:
@@ -153,7 +159,7 @@ class Charters(NamedTuple):
 
 
 def united(sets: Iterable[Charters]) -> Charters:
-    """Return the charters and the doubt of all these sets, of which there must be one."""
+    """Return the union of one or more sets of charters. The union is doubted if any of the sets is."""
     first, *others = sets
     is_doubted = first.is_doubted or any(one.is_doubted for one in others)
     return Charters(first.each, is_doubted).with_charters(each for one in others for each in one.each)

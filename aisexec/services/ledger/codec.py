@@ -27,29 +27,29 @@ from aisexec.services.ledger.facts import (
 )
 
 FUNCTION: Final = 7
-"""The function number of all messages. The lower ones belong to release 1.4.0."""
+"""The function number of all current ledger messages. The lower numbers belong to release 1.4.0."""
 
 FILE_FORMAT: Final = 2
 
 _HEAD: Final = struct.Struct("<QB")
-"""The ring's sequence number and the position of the message's type in `_KINDS`. JSON follows."""
+"""The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
 _KINDS: Final = (Hello, Status, BeginTerm, EndTerm, Change, ConfirmOff)
 
 MESSAGE_SIZE: Final = EXEC_HEADER.size + _HEAD.size
 
 SECONDS_MAX: Final = 2.0**40
-"""A bound for the times in a message, which are far shorter unless the message is damaged."""
+"""The upper limit for a time in a message. Only a corrupt message reaches it."""
 
 _INVALID: Final = (LookupError, TypeError, ValueError, AttributeError, RecursionError)
 
 
 def with_header(function: int, body: bytes) -> bytes:
-    """Return an executive message of the ledger."""
+    """Return the body with the executive header for this ledger function."""
     return EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, function), EXEC_HEADER.size + len(body))) + body
 
 
 def encode(ring_seq: int, message: LedgerMessage) -> bytes:
-    """Return the executive message. It counts only in the ring for which it was sent."""
+    """Encode a message. Receivers apply it only in the ring with this sequence number."""
     body = json.dumps(plain(message), separators=(",", ":")).encode()
     return with_header(FUNCTION, _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body)
 
@@ -70,7 +70,8 @@ def _decode(kind: int, body: bytes) -> LedgerMessage:
         _check(message.charters)
     if isinstance(message, Hello | Status):
         wish = (message if isinstance(message, Status) else message.status).wish
-        _check(Charters((wish,) if wish else ()))  # only release 1.4.0 has none, and it sends no JSON
+        # A missing wish is invalid: only release 1.4.0 has no wish, and it does not send this message.
+        _check(Charters((wish,) if wish else ()))
     if isinstance(message, Hello | BeginTerm):
         _check_memory(message.memory)
     if isinstance(message, ConfirmOff):
@@ -99,7 +100,7 @@ def _check(charters: Charters) -> None:
 
 
 def _check_32_bits(numbers: Iterable[int]) -> None:
-    """Refuse node ids and stop times that would not fit into the binary messages which repeat them."""
+    """Raise ValueError for a node id or stop time over 32 bits, which binary messages could not carry."""
     if (largest := max(numbers, default=0)) >= 2**32:
         raise ValueError(f"{largest} is too large")
 
@@ -139,9 +140,10 @@ def encode_file(charters: Charters, stop_ms: dict[int, int]) -> bytes:
 
 
 def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int, int], tuple[int, ...]]:
-    """Return the charters, the stop times, and the nodes whose services release 1.4.0 has left unleased.
+    """Return the file's charters, the nodes' stop times, and the nodes whose services have no lease.
 
-    Its file has format 1, and no charter. Raise ValueError, with the reason, if the file is damaged.
+    A file of release 1.4.0 (format 1) has no charters, and only that format yields the third value. Raise
+    ValueError with the reason if the file is damaged.
     """
     try:
         saved = _parse(content)
@@ -152,7 +154,8 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
             _check_32_bits(records)
             unleased = {one for one, r in records.items() if one > 0 and "services" in r["unleased"]}
             if not (saved["relied"] and "services" in saved["relied"]["unleased"]):
-                unleased.discard(nodeid)  # the other nodes had not yet confirmed it
+                # The other nodes had not yet confirmed that this node's services need no lease.
+                unleased.discard(nodeid)
             return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
         if saved["format"] != FILE_FORMAT:
             raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 and 2")

@@ -17,57 +17,63 @@ class Claim(IntEnum):
     """What a partition may grant or start. The values are sent in the messages of locks and AMF."""
 
     NOTHING = 0
-    """It may use what it holds only until its lease expires."""
+    """The partition may grant nothing. Its members keep their resources only until their leases expire."""
     EVERYTHING = 1
-    """It may hand out anything that no member holds."""
+    """The partition may grant or start anything that no member holds."""
     OWN = 3
-    """It may keep what its members hold, and pass that on among them."""
+    """The partition may keep the resources that its members hold, and move them between members."""
 
 
 class Absence(NamedTuple):
-    """An absent node's wait, with the uses that are released by now."""
+    """An absent node's `Wait`, together with the conditions that end it."""
 
     wait: Wait
     needs_proof: Use
-    """The uses that no time releases, because of a charter or of a required fence."""
+    """The uses that only proof releases, because a charter or the fence policy rules out a timeout."""
     services_end: float
-    """When its slowest service has stopped, unless that needs proof."""
+    """The time by which the node's slowest service has stopped. It is ignored if services need proof."""
 
     def ends_at(self, use: Use) -> float:
-        """Return when time releases the node for one use. That may be never."""
+        """Return the time at which the wait for this use expires, or infinity if the use needs proof."""
         if use in self.needs_proof:
             return inf
         return self.services_end if use is Use.SERVICES else self.wait.until
 
 
 class Decision(NamedTuple):
-    """The ledger's answers to the services of one node. They hold until a fact changes or `expires_at`."""
+    """What the services on this node may do. It is valid until a fact changes, or until `expires_at`."""
 
     is_deciding: bool = True
-    """True until the members know whether the ring has a term. That takes one message."""
+    """True until the coordinator has announced whether the ring has a term."""
     accepts_commands: bool = False
-    """True if a command that is delivered now counts. It depends only on delivered messages."""
+    """True if a command that is delivered now takes effect.
+
+    The value depends only on delivered messages, so all members agree on it.
+    """
     term: TermId | None = None
     """The current term, or None if this node may not act."""
     clear: Use = Use.NONE
     settled: Use = Use.NONE
     is_sole: bool = False
-    """True if no other partition can have a term now, or can have had one that this term has missed."""
+    """True if no other partition can have a term now, and this term has not missed an earlier one."""
     lineage: int = 0
     lease: float = 0.0
     """The seconds for which this node may use what it holds, after its last token rotation in a term."""
     may_hold: bool = False
-    """False while the cluster has not yet agreed to add this node."""
+    """True if this node may hold resources. It is False until the cluster has agreed to add the node."""
     kept: Use = Use.NONE
-    """What this node keeps when it is cut off, as the only node or with `two_node`."""
+    """The uses that this node keeps when it is isolated, in a one-node or `two_node` cluster."""
     unleased: Use = Use.NONE
-    """The same, and its services if every partition knows that it is in maintenance."""
+    """The uses that need no lease on this node: `kept`, plus services while the node is in maintenance."""
     inherited: Use = Use.NONE
-    """What an earlier daemon may have left without a lease. No commit ends that without this node."""
+    """The uses that the previous daemon on this node may have held without a lease.
+
+    The other nodes take these over only after proof.
+    """
     requires_fence: bool = False
     """True if this partition fences a lost node before it takes over."""
     is_fenced_first: bool = False
-    """True if every other partition does so with this node."""
+    """True if every other partition must fence this node before it takes over."""
     absences: Mapping[int, Absence] = {}
     expires_at: float = inf
 
@@ -78,7 +84,7 @@ class Decision(NamedTuple):
         return Claim.OWN if use in self.settled else Claim.NOTHING
 
     def may_be_replaced(self, use: Use) -> bool:
-        """Return True if other nodes take over from this one after its lease, maintenance aside."""
+        """Return True if other nodes may take over this use once our lease expires, ignoring maintenance."""
         return use not in self.kept
 
     def awaited(self, use: Use) -> list[int]:
@@ -86,17 +92,18 @@ class Decision(NamedTuple):
         return [nodeid for nodeid, one in self.absences.items() if use not in one.wait.released]
 
     def is_released(self, nodeid: int, use: Use) -> bool:
-        """Return True if a node outside the ring certainly holds nothing of this kind."""
+        """Return True if a node outside the ring is known to hold nothing of this kind."""
         return use in self.clear or (self.term is not None and nodeid not in self.awaited(use))
 
     def has_left(self, nodeid: int, use: Use) -> bool:
-        """Return True if an absent node is released by proof, and not just by time."""
+        """Return True if proof, rather than a timeout, has released an absent node for this use."""
         return nodeid in self.absences and use in self.absences[nodeid].wait.proven
 
     def stopped_at(self, nodeid: int, seconds: float, digest: int) -> float:
-        """Return when an awaited node has stopped a service whose stop takes `seconds`.
+        """Return the time by which an absent node has stopped a service whose stop takes `seconds`.
 
-        `digest` identifies the stop times of which that is one. It must be the node's own.
+        `digest` identifies the configured stop times from which `seconds` comes. If the absent node announced
+        a different digest, the time for its slowest service applies.
         """
         absence = self.absences[nodeid]
         times = absence.wait.times
@@ -108,7 +115,8 @@ class Decision(NamedTuple):
 def decide(facts: Facts, now: float) -> Decision:
     """Return what this node may do."""
     ring, memory, charters, here = facts.ring, facts.memory, facts.memory.charters, facts.nodeid
-    # A node may always give up more than its charters demand. Nodes that its file adds may know of none.
+    # This node also obeys its own configuration where that is stricter, which is always safe. Nodes that the
+    # configuration adds may not know any of the agreed charters.
     by_wish = charters if facts.wish is None else Charters((facts.wish,))
     decision = Decision(
         is_deciding=not ring.is_decided,
@@ -145,27 +153,34 @@ def decide(facts: Facts, now: float) -> Decision:
 
 
 def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:
-    """Return True if no other term exists. Under a proof-only charter, a node that was lost may have one."""
+    """Return True if no other partition can have a term.
+
+    Under a proof-only charter, a lost node may have a term of its own until it is released.
+    """
     return Use.DURABLE in clear or (Use.DURABLE in settled and not charters.is_proof_only)
 
 
 def requires_fence(facts: Facts) -> bool:
-    """Return True if a charter requires fencing, or a member's file does, which is about to add one."""
+    """Return True if a charter or any member's configuration requires fencing."""
     return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.peers.values()))
 
 
 def judge(facts: Facts, wait: Wait) -> Absence:
-    """Rule RELEASE: return what ends a wait. The fence policy and the stop times adjust it only here."""
+    """Rule RELEASE: return the conditions that end the wait for an absent node.
+
+    This is the only place where the fence policy and the stop times adjust a wait.
+    """
     nodeid, times, needs_proof = wait.nodeid, wait.times, wait.needs_proof
     if nodeid == UNLISTED:
         expected = max(one.expected_nodes for one in facts.ring.statuses.values())
         is_complete = len(facts.memory.charters.nodes | facts.ring.members) >= expected
         return Absence(wait, Use.NONE if is_complete else Use.ALL, wait.until)
     if requires_fence(facts) and facts.memory.charters.is_proof_only:
-        needs_proof = Use.ALL  # the node may still have quorum, whatever a fence did to its storage
+        # The node may still have quorum, even if a fence has cut off its storage.
+        needs_proof = Use.ALL
     elif requires_fence(facts) and not wait.is_cut_off:
-        # A paused machine outlives any lease. But a node that only votes often has no fence device, and must
-        # not block the cluster.
+        # A paused machine can resume after its lease has expired, so a timeout is not enough. A node that
+        # only votes is exempt: it often has no fence device, and must not block the cluster.
         if nodeid in facts.services.hosts and not times.reset_ms:
             needs_proof |= Use.SERVICES
         if nodeid in facts.fenceable:

@@ -1,4 +1,4 @@
-"""The ledger service: it collects the facts, decides again after each input, and carries out the decision."""
+"""The ledger service. After each input, it updates the facts, decides again and applies the decision."""
 
 from __future__ import annotations
 
@@ -69,14 +69,17 @@ class Ledger(Service):
         self.explain = Explanations(context, facts, self.fences)
         self.release_140 = Release140(context, facts, self._on_delivered)
         self.clients_stop_at = -inf
-        """Until when clients on any node, present or not, may use locks that no table shows (rule REPORT)."""
+        """The time until which clients on any node, even an absent one, may use locks they have lost.
+
+        The lock tables no longer show these locks (rule REPORT).
+        """
         self._storage = storage.Storage(context, self._update)
         self._has_charter = False
-        """False while this node's set is only its own configuration, which a reload may still change."""
+        """False until this node has an agreed charter. Until then, a reload replaces its charters."""
         self._subscribers: list[Callable[[], None]] = []
         self._unsent: list[bytes] = []
         self._sent_status: Status | None = None
-        """This node's latest status in the ring, or None before its hello."""
+        """The status that this node last sent in this ring, or None before it has sent its hello."""
         self._is_proposing = False
         """True while a message that this node has sent as the coordinator is in flight."""
         self._is_broken = False
@@ -97,22 +100,25 @@ class Ledger(Service):
         return self.facts.ring.statuses.keys()
 
     def all_report(self, members: Set[int]) -> bool:
-        """Rule REPORT: return True if these members report what they hold. Otherwise their rows do."""
+        """Rule REPORT: return True if all these members report the resources that they hold.
+
+        Members of release 1.4.0 do not. Their entries in the services' tables count as their reports.
+        """
         return members <= self.facts.ring.peers.keys()
 
     def set_services(self, services: Services) -> None:
-        """Take what AMF knows now."""
+        """Store AMF's current information, and decide again if it has changed."""
         if services != self.facts.services:
             self.facts.services = services
             self._update()
 
     def leave(self, nodeid: int, use: Use) -> None:
-        """Record, when its leave message is delivered, that a member has given up everything of this kind."""
+        """Record that a member has given up all resources of this kind. Call it on delivery of the leave."""
         left = self.facts.ring.left
         left[nodeid] = left.get(nodeid, Use.NONE) | self.release_140.given_up(nodeid, use)
 
     def wait_for_clients(self, until: float) -> None:
-        """Record that clients which have lost their locks may use them until then, a second at most."""
+        """Record that clients may use their lost locks until `until`, but at most for `STOPPING` seconds."""
         self.clients_stop_at = max(self.clients_stop_at, min(until, self.context.now + STOPPING))
 
     # Events of this node.
@@ -138,7 +144,8 @@ class Ledger(Service):
         if self.context.map.number(RELOADING_KEY):
             return
         wish = settings.configured_charter(self.context)
-        # The device's poll timer may outlast a reload that shortens it.
+        # Keep the longer timeout of the quorum device: a timer that was started before the reload may still
+        # be running.
         self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
         if not self._has_charter:
             self.facts.memory = self.facts.memory._replace(charters=storage.doubted(self._wish))
@@ -166,13 +173,13 @@ class Ledger(Service):
         self._update()
         return False
 
-    # An orderly restart, which is a broken ring to the rules.
+    # An orderly restart of the daemon. The rules treat it like a broken ring.
 
     def hand_over(self, *, has_left_others: bool) -> object:
         facts, fences = self.facts, self.fences
         waits = self._waits_after_ring(self._ended_at if self._is_broken else self.context.now)
         memory = facts.memory._replace(waits=waits, escorts=())
-        # The terms of release 1.4.0 are not in the memory.
+        # `Memory` does not record the terms of the 1.4.0 protocol, so a mixed ring allows no handover.
         is_complete = memory.term != NO_TERM and not self.release_140.is_needed
         facts.ring, self._is_broken, self._unsent = Ring(), True, []  # no later message changes the term
         if not (is_complete and terms.stays_witness(memory.charters, has_left_others)):
@@ -185,7 +192,10 @@ class Ledger(Service):
         self._handover = codec.decode_handover(part)
 
     def _resume(self, handover: Handover) -> None:
-        """Go on as a witness. The file may have an older set of charters, and is then written again."""
+        """Restore the previous daemon's memory, so that this node can continue its last term.
+
+        If the ledger file has older charters than that memory, the next update rewrites the file.
+        """
         self.facts.memory = handover.memory
         self._vote_needed_since = -inf  # the device may have voted for others meanwhile
         self.fences.confirmed_off.update(handover.confirmed_off)
@@ -197,7 +207,7 @@ class Ledger(Service):
     # Deciding.
 
     def _update(self) -> None:
-        """Decide, and carry out the decision. A subscriber that changes a fact makes this repeat."""
+        """Compute and apply the decision. Repeat if a subscriber changes a fact meanwhile."""
         self._updates_due += 1
         if self._updates_due > 1:
             return
@@ -216,7 +226,8 @@ class Ledger(Service):
         has_device = self.fences.fencing.config.has_device
         facts.fenceable = frozenset(one.nodeid for one in facts.memory.waits if has_device(one.nodeid))
         decision = decide(facts, self.context.now)
-        if decision.term is not None:  # neither a reload nor a later term takes a release back
+        # Record the releases, so that neither a reload nor a continuing term revokes them.
+        if decision.term is not None:
             waits = tuple(one.wait for one in decision.absences.values())
             facts.memory = facts.memory._replace(waits=waits, settled=decision.settled)
         return decision
@@ -266,13 +277,20 @@ class Ledger(Service):
         return status._replace(stored=facts.ring.changes * self._storage.is_synced, obeys=obeys)
 
     def _record_times(self, nodeid: int, times: StopTimes) -> None:
-        """Record a node's stop times. Without a digest, it may still run what an earlier amf.conf started."""
+        """Record a node's stop times.
+
+        Without a digest, the longest known stop time is kept, because the node may still run services from an
+        earlier amf.conf.
+        """
         if not times.digest and nodeid in self.facts.times:
             times = times._replace(stop_ms=max(times.stop_ms, self.facts.times[nodeid].stop_ms))
         self.facts.times[nodeid] = times
 
     def _coordinate(self, decision: Decision) -> None:
-        """On the lowest member, send the next message that the rules call for. One is in flight at a time."""
+        """On the coordinator, send the next `BeginTerm`, `EndTerm` or `Change` that is due.
+
+        The coordinator is the member with the lowest id. It has at most one such message in flight.
+        """
         facts, ring, now = self.facts, self.facts.ring, self.context.now
         if self._is_proposing or self._is_broken or not ring.is_synchronised:
             return
@@ -323,7 +341,8 @@ class Ledger(Service):
     def _on_delivered(self, sender: int, ring_seq: int, message: LedgerMessage | None) -> None:
         facts, ring = self.facts, self.facts.ring
         if isinstance(message, Hello):
-            # Every member inherits this time, because the sender may leave before it is over.
+            # Every member waits for the sender's stopping clients, because the sender may leave the ring
+            # before they have stopped.
             self.wait_for_clients(self.context.now + message.stopping_ms / 1000)
         if ring_seq != ring.seq or sender not in ring.members:
             return
@@ -355,7 +374,8 @@ class Ledger(Service):
     def _on_begin_term(self, message: BeginTerm) -> None:
         facts, ring = self.facts, self.facts.ring
         if not ring.is_synchronised:
-            # The others may act in a term that this node cannot follow, so it is a witness of none.
+            # This node has not synchronised, so it misses a term in which the other members may act. It
+            # forgets its last term, so that it cannot vouch for that term later.
             facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             return
         continues = message.previous == facts.memory.term != NO_TERM
@@ -366,7 +386,8 @@ class Ledger(Service):
         ring.memories, self._has_charter = {}, True
         ring.has_term = ring.is_decided = not self._is_broken
         self._vote_needed_since = inf if facts.is_quorate else -inf
-        for nodeid in sorted(ring.off):  # the coordinator may not have seen them yet
+        # Apply the operator's confirmations, which the coordinator may have missed when it sent `BeginTerm`.
+        for nodeid in sorted(ring.off):
             self._on_confirm_off(ConfirmOff(facts.memory.term, nodeid))
         ring.off = set()
         self.fences.on_term(continues=continues)
@@ -384,7 +405,8 @@ class Ledger(Service):
             ring.off |= {nodeid} - ring.members
         elif term in (NO_TERM, facts.memory.term) and nodeid not in ring.members:
             waits = {one.nodeid: one for one in facts.memory.waits}
-            # A node that was added since the term began has no wait, but status and DLM ask for its proof.
+            # A node that was added during the term has no `Wait`. Create one, because the status commands and
+            # DLM ask whether the node is proven off.
             wait = waits.get(nodeid) or terms.wait_for_member(facts, nodeid, 0.0)._replace(released=Use.ALL)
             waits[nodeid] = wait._replace(is_cut_off=True) if is_running else wait.with_proof(Use.ALL)
             facts.memory = facts.memory._replace(waits=tuple(sorted(waits.values())))
@@ -397,7 +419,7 @@ class Ledger(Service):
         self.fences.power_status.on_ring_lost()
 
     def on_configuration(self, change: Configuration) -> None:
-        """End the term. From the transitional configuration on, members may deliver different messages."""
+        """End the term, because members may deliver different messages in a transitional configuration."""
         context, facts = self.context, self.facts
         if not self._is_broken:
             self._ended_at, self._is_broken = context.ring_ended_at, True
@@ -405,7 +427,8 @@ class Ledger(Service):
         escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
         facts.memory, self._unsent = facts.memory._replace(escorts=escorts), []
         self.fences.on_configuration(change)
-        self.decision = self.release_140.adjusted(self._decide())  # the services stop acting by themselves
+        # Subscribers are not notified, because each service stops acting on the configuration change itself.
+        self.decision = self.release_140.adjusted(self._decide())
         self.fences.update(self.decision)
 
     def _waits_after_ring(self, ended_at: float) -> tuple[Wait, ...]:
@@ -433,7 +456,8 @@ class Ledger(Service):
         if self.release_140.is_needed:
             memory = facts.memory = memory._replace(charters=memory.charters._replace(is_doubted=True))
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
-        # No term waits for a member, and each member of a large ring would decode such waits from all others.
+        # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be
+        # costly in a large ring.
         absent = tuple(one for one in memory.waits if one.nodeid not in facts.ring.members)
         hello = Hello(self._status(), memory._replace(waits=absent).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
@@ -443,7 +467,8 @@ class Ledger(Service):
 
     def sync_activate(self) -> None:
         ring = self.facts.ring
-        # Rule EMPTY: a corosync node holds nothing, as if it had left cleanly (assumption 5).
+        # Rule EMPTY: a corosync node holds nothing, as if it had left cleanly (assumption 5 in
+        # docs/internals/ledger.md).
         ring.left |= dict.fromkeys(ring.members - self.context.aisexec_members, Use.ALL)
         self.release_140.on_hellos()
 
@@ -453,7 +478,7 @@ class Ledger(Service):
 
 
 class NoLedger(Ledger):
-    """The ledger of a node without a quorum provider. Every ring is a clear term, and waits for no other."""
+    """The ledger of a node without a quorum provider. Every ring may act, and waits for no absent node."""
 
     syncs: ClassVar[bool] = False
     has_provider: ClassVar[bool] = False

@@ -1,6 +1,6 @@
-"""What a partition is waiting for, and what it would wait for if a member were lost. Nothing is decided here.
+"""Explains what a partition is waiting for, and what it would wait for if a member were lost.
 
-The texts are for operators, so they use none of the design's terms.
+This module decides nothing. Its texts are for operators, so they avoid the ledger's own terms.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LEVEL_KEY: Final = "runtime.aisexec.protocol_level"
 
 
 class Explanations:
-    """The ledger as the log, `status`, `why` and `what-if` read it."""
+    """Describes the ledger's state for the log and for the commands `status`, `why` and `what-if`."""
 
     def __init__(self, context: Context, facts: Facts, fences: Fences) -> None:
         self._context = context
@@ -41,7 +41,7 @@ class Explanations:
         self._policy_warning = PolicyWarning(context)
 
     def publish(self, decision: Decision) -> None:
-        """Update the cmap keys, and log once why a ring that has quorum does nothing."""
+        """Update the cmap keys. If the ring has quorum but must wait, log the reason once."""
         context, ring = self._context, self._facts.ring
         names = " ".join(map(self._fences.name_of, decision.awaited(Use.ALL))) if decision.term else "quorum"
         level = 2 if ring.peers.keys() == ring.statuses.keys() else 1
@@ -62,14 +62,13 @@ class Explanations:
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
 
     def _lasts(self, decision: Decision) -> bool:
-        """Return True if free locks wait for a node that neither time nor a fence will release."""
+        """Return True if free locks wait for a node that neither a timeout nor a fence will release."""
         services, fences, absences = self._facts.services, self._fences, decision.absences
         awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
         return any(services.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
 
     def waiting_for(self, use: Use) -> list[str]:
-        """Return what keeps this partition from granting or taking over, as phrases to follow "waiting for".
-        """
+        """Return the obstacles to a grant or takeover, as phrases to follow "waiting for"."""
         fences, decision, context = self._fences, self._fences.decision, self._context
         if not context.options.votequorum:
             return []
@@ -88,7 +87,7 @@ class Explanations:
         return waits
 
     def _lacking(self) -> str:
-        """Return which nodes a quorate ring lacks for a term, or "" if one is about to begin."""
+        """Describe the nodes that a quorate ring still needs for a term, or return "" if it needs none."""
         facts, members = self._facts, self._facts.ring.members
         charters = united(one.charters for one in (facts.memory, *facts.ring.memories.values()))
         if charters.is_majority(members, with_device=facts.voted_since <= self._context.now):
@@ -98,7 +97,7 @@ class Explanations:
         return f"more of the nodes {names}, which may have a majority without this partition; {advice}"
 
     def confirm_off_advice(self) -> str:
-        """Return what to do if `wait_for_all` withholds a quorum that `confirm-off` would give, or ""."""
+        """Return advice to run `confirm-off` if only `wait_for_all` prevents quorum, and otherwise ""."""
         context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
         absent = [self._fences.name_of(one) for one, _ in quorum.votes if one not in ring.members | ring.off]
         present = sum(votes for nodeid, votes in quorum.votes if nodeid in ring.members)
@@ -113,8 +112,7 @@ class Explanations:
         )
 
     def describe_wait(self, nodeid: int, use: Use) -> str:
-        """Return what has to happen before an absent node is released, as a phrase to follow "waiting for".
-        """
+        """Describe what will release an absent node, as a phrase to follow "waiting for"."""
         fences, now = self._fences, self._context.now
         name, absence = fences.name_of(nodeid), fences.decision.absences.get(nodeid)
         advice = f"if it is powered off, run: aisctl node confirm-off {name}"
@@ -141,7 +139,7 @@ class Explanations:
 
     @property
     def can_lift_leases(self) -> bool:
-        """True if the term could commit a charter, as maintenance needs."""
+        """True if the term could commit a new charter, which is required to enter maintenance mode."""
         facts, decision = self._facts, self._fences.decision
         if not self._context.options.votequorum:
             return True
@@ -149,7 +147,7 @@ class Explanations:
         return wanted is not None and changes.may_commit(facts, decision, wanted)
 
     def is_unleased(self, nodeid: int) -> bool:
-        """Return True if a member's services need no lease, or if that is not this ledger's to say."""
+        """Return True if a member's services need no lease, or if the member does not use charters."""
         facts = self._facts
         return nodeid not in facts.ring.peers or Use.SERVICES in facts.memory.charters.unleased_for(nodeid)
 
@@ -162,9 +160,10 @@ class Explanations:
         return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
 
     def needed_for_restart(self) -> str:
-        """Return the absent nodes without which this node's lease would not outlast a restart, or "".
+        """Name the absent nodes that this node needs to keep its lease across a daemon restart, or return "".
 
-        The lease is renewed in time only if the next term is clear at once, or continues this one.
+        After a restart, the lease is renewed in time only if the next term continues this one, or has no node
+        to wait for.
         """
         facts, decision, members = self._facts, self._fences.decision, self._facts.ring.members
         if decision.term is None or Use.SERVICES in decision.unleased:
@@ -173,7 +172,8 @@ class Explanations:
         others, has_vote = members - {facts.nodeid}, facts.voted_since <= self._context.now
         if others and all(one.has_most_votes(others, with_device=has_vote) for one in voters):
             return ""
-        # Otherwise this node has to be a witness. The device is none, and wait_for_all begins again.
+        # The other members are not enough, so this node must remain a witness through the handover. The
+        # quorum device's vote does not count across a restart, and `wait_for_all` applies again.
         is_witness = self._context.machine.programs.guard_release() != RELEASE_WITHOUT_HANDOVER
         is_witness &= stays_witness(facts.memory.charters, bool(others))
         has_quorum = not (others and self._context.options.quorum.wait_for_all)
@@ -183,28 +183,30 @@ class Explanations:
         return " and ".join(map(self._fences.name_of, sorted(facts.memory.charters.nodes - members)))
 
     def _if_lost(self, nodeid: int) -> Absence:
-        """Return an absent node's wait, or the one for a member that is lost now."""
+        """Return an absent node's `Absence`. For a member, return the one that its loss now would cause."""
         known = self._fences.decision.absences.get(nodeid)
         return known or judge(self._facts, wait_for_member(self._facts, nodeid, self._context.now))
 
     def release_of(self, nodeid: int) -> Release:
-        """Return what the release of a node's services waits for. For a member, assume that it is lost."""
+        """Return what must happen before a node's services can be taken over. A member is assumed lost."""
         fences, facts = self._fences, self._facts
         if not self._context.options.votequorum:
             return Release.TIME
         absence = self._if_lost(nodeid)
         if Use.SERVICES not in absence.needs_proof:
             return Release.TIME
-        # A fence that leaves the node running replaces only a required fence.
+        # A storage fence satisfies `fence_required`. If the charter itself demands proof, only a power fence
+        # is enough.
         needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
         is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
         may_fence = is_enough and not (absence.wait.is_cut_off or facts.services.is_in_maintenance(nodeid))
         return Release.FENCE if may_fence else Release.OPERATOR
 
     def loss_of(self, nodeid: int, lost: Set[int], target: int, stop_time: float | None, digest: int) -> Loss:
-        """Return what decides when `target` may start a service of a node, if the `lost` members fail now.
+        """Return the timing inputs for a failover from `nodeid` to `target`, if the `lost` members fail now.
 
-        `stop_time` is that of the service, or None for the node's slowest. For `digest`, see `stopped_at`.
+        `stop_time` is the service's stop time, or None for the node's slowest service. For `digest`, see
+        `Decision.stopped_at`.
         """
         context, facts, charters = self._context, self._facts, self._facts.memory.charters
         survivors = frozenset(context.members) - lost

@@ -1,4 +1,4 @@
-"""What one node knows, and the messages that carry it. The rules are functions of `Facts` and the time."""
+"""The inputs of the ledger's rules (`Facts`), and the messages that carry them between nodes."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from aisexec.services.ledger.charter import Charter, Charters, Use
 SERVICE: Final = 13
 
 UNLISTED: Final = 0
-"""The node id that stands for the expected nodes which a cluster without a nodelist has not met."""
+"""A placeholder id for the expected nodes that have never joined a cluster without a nodelist."""
 
 
 class TermId(NamedTuple):
-    """Identifies a term. The time keeps it unique when a power cut has taken ring ids back."""
+    """Identifies a term. `time` keeps the id unique if ring sequence numbers repeat after a power cut."""
 
     ring_seq: int
     time: int
@@ -26,14 +26,14 @@ NO_TERM: Final = TermId(0, 0)
 
 
 class StopTimes(NamedTuple):
-    """How long a node's services may outlast its lease. They only adjust the wait of rule RELEASE."""
+    """How long a node's services may keep running after its lease has expired (see rule RELEASE)."""
 
     stop_ms: int = 0
-    """The time in which its slowest service stops."""
+    """The time that the node's slowest service needs to stop."""
     digest: int = 0
-    """Identifies the stop times of its single services. With 0, only `stop_ms` is certain."""
+    """A digest of the stop times of the node's individual services. If it is 0, only `stop_ms` is known."""
     reset_ms: int = 0
-    """The time by which its watchdog has reset it unless they have stopped, or 0 without a watchdog."""
+    """The time after which the watchdog resets the node if a service still runs, or 0 without a watchdog."""
 
 
 class Wait(NamedTuple):
@@ -41,66 +41,79 @@ class Wait(NamedTuple):
 
     nodeid: int
     until: float
-    """When its lease is over and its clients have stopped. In a message, this counts from the sending."""
+    """The time by which the node's lease has expired and its clients have stopped.
+
+    In a message, the value is relative to the time of sending.
+    """
     needs_proof: Use
     times: StopTimes
     was_member: bool = False
-    """False if it has been absent since a fresh term, and may merely be slow to boot."""
+    """True if the node was lost from a term. Otherwise it may just be slow to boot."""
     released: Use = Use.NONE
-    """Invariant: this only grows until the node is in a term again, so a clear term stays clear."""
+    """The uses of which the node is known to hold nothing.
+
+    Invariant: this only grows until the node is in a term again, so a clear term stays clear.
+    """
     proven: Use = Use.NONE
-    """The part of `released` that rests on a fence, an operator or the node's own leave."""
+    """The part of `released` that is proven by a fence, by an operator or by the node's leave message."""
     is_cut_off: bool = False
-    """True if a fence has taken its storage, and has left it running."""
+    """True if a fence has cut the node off from storage, but has left it running."""
 
     def with_proof(self, uses: Use) -> Wait:
         return self._replace(released=self.released | uses, proven=self.proven | uses)
 
 
 class Memory(NamedTuple):
-    """A node's charters and its last term. Only the charters are stored, so a crash ends a witness."""
+    """A node's charters and its knowledge of its last term.
+
+    Only the charters are stored on disk. After a crash, the node is therefore no longer a witness of the
+    term.
+    """
 
     charters: Charters
     has_had_state: bool
-    """False only for a node whose state directory has never been in a term."""
+    """False only if the node has never been in a term with its current state directory."""
     term: TermId = NO_TERM
     waits: tuple[Wait, ...] = ()
     settled: Use = Use.NONE
-    """The uses for which the term has been clear, or continues one that has."""
+    """The uses for which all absent nodes have been released, in this term or in a term that it continues."""
     escorts: tuple[int, ...] = ()
-    """The members without a ledger that have been in every ring with this node since the term."""
+    """The members without a ledger, such as corosync nodes, that have stayed with this node since `term`."""
     kept_device_vote: bool = False
-    """True if the quorum device has voted for this node without a break since the term."""
+    """True if the quorum device has voted for this node continuously since `term`."""
 
     def shifted(self, seconds: float) -> Memory:
-        """Return the memory for a clock that reads `seconds` more."""
+        """Return a copy with `seconds` added to the deadline of every wait."""
         return self._replace(waits=tuple(one._replace(until=one.until + seconds) for one in self.waits))
 
 
 class Handover(NamedTuple):
-    """What the next daemon gets in an orderly restart. The times are monotonic, which holds for one boot."""
+    """The state that the next daemon gets in an orderly restart. Its times are valid until a reboot."""
 
     memory: Memory
     confirmed_off: tuple[int, ...]
     restarting: tuple[int, ...]
-    """The nodes that have announced a restart of their own."""
+    """The other nodes that have announced a restart of their daemons."""
     lost_at: tuple[tuple[int, float], ...]
 
 
 class Status(NamedTuple):
-    """What a member says about itself, in its hello and whenever it changes."""
+    """A member's own state, which it sends in its hello and again after each change."""
 
     wish: Charter | None
-    """The charter that its configuration and maintenance call for. A member of release 1.4.0 has none."""
+    """The charter that the member proposes, from its configuration and maintenance mode. None for 1.4.0."""
     expected_nodes: int = 0
-    """Its `expected_votes` if it has no nodelist, or else 0."""
+    """The member's `expected_votes` if it has no nodelist, and otherwise 0."""
     can_fence: bool = False
     times: StopTimes = StopTimes()
     has_failed_stop: bool = False
     stored: int = 0
-    """The number of the ring's latest change if the member has synced that set and awaits a commit, or 0."""
+    """The value of `Ring.changes` whose charters the member has synced to disk.
+
+    It is 0 while the write is in progress, and while no commit is pending.
+    """
     obeys: tuple[int, ...] = ()
-    """The positions in that set of the charters that allow everything which the member may hold."""
+    """The indexes in `Charters.each` of the charters that allow everything the member may hold."""
 
 
 class Hello(NamedTuple):
@@ -109,7 +122,7 @@ class Hello(NamedTuple):
     status: Status
     memory: Memory
     stopping_ms: int
-    """How long clients on any node may still use locks that no table shows."""
+    """How long clients on any node may still use locks that they have lost."""
 
 
 class BeginTerm(NamedTuple):
@@ -117,11 +130,11 @@ class BeginTerm(NamedTuple):
 
     memory: Memory
     previous: TermId
-    """The term that this one continues, or NO_TERM if it is fresh."""
+    """The term that this one continues, or NO_TERM if it continues none (a fresh term)."""
 
 
 class EndTerm(NamedTuple):
-    """The coordinator says that the ring has no term."""
+    """The coordinator announces that the ring has no term."""
 
 
 class Change(NamedTuple):
@@ -131,10 +144,13 @@ class Change(NamedTuple):
 
 
 class ConfirmOff(NamedTuple):
-    """A fence device or an operator has confirmed that a node is off, or has only lost its storage."""
+    """Announces that a node is off, or with `is_running` that a fence has only cut off its storage."""
 
     term: TermId
-    """The term that has got the proof, or NO_TERM if an operator has given it for the ring's next term."""
+    """The term in which the proof was obtained.
+
+    NO_TERM means that the proof applies to the ring's current term, or to its next term if it has none.
+    """
     nodeid: int
     is_running: bool = False
 
@@ -143,21 +159,21 @@ LedgerMessage = Hello | Status | BeginTerm | EndTerm | Change | ConfirmOff
 
 
 class Services(NamedTuple):
-    """Everything that AMF tells the ledger."""
+    """The information that AMF passes to the ledger."""
 
     names: Mapping[int, str] = {}
     hosts: frozenset[int] = frozenset()
-    """The nodes that may run services. Any other only votes."""
+    """The nodes that may run services. The remaining nodes only vote."""
     in_maintenance: frozenset[int] = frozenset()
-    """The nodes that are never fenced. Node 0 stands for all."""
+    """The nodes in maintenance, which are not fenced automatically. The id 0 stands for all nodes."""
     workload: Mapping[int, int] = {}
     """The number of services that may be active on each node, which decides a fence race."""
     stop_times: Mapping[int, float] = {}
-    """Each node's stop time in seconds, by this node's amf.conf."""
+    """Each node's stop time in seconds, according to this node's amf.conf."""
     times: StopTimes = StopTimes()
     wants_unleased: bool = False
     may_run_unleased: bool = True
-    """False once this node's guard is known to enforce a lease, or to run nothing."""
+    """False once this node's guard process is known to enforce a lease, or to run no service."""
     has_failed_stop: bool = False
 
     def is_in_maintenance(self, nodeid: int) -> bool:
@@ -171,11 +187,11 @@ class Ring:
     seq: int = 0
     members: frozenset[int] = frozenset()
     statuses: dict[int, Status] = field(default_factory=dict)
-    """The members that have a ledger. The others vote, and remember nothing."""
+    """The status of each member that has a ledger. Other members, such as corosync nodes, only vote."""
     memories: dict[int, Memory] = field(default_factory=dict)
-    """What the members have brought, until the ring's first term replaces it."""
+    """The `Memory` from each member's hello. The ring's first term clears this mapping."""
     left: dict[int, Use] = field(default_factory=dict)
-    """What each member has given up with its leave message."""
+    """The uses that each member has given up with its leave message."""
     off: set[int] = field(default_factory=set)
     """The absent nodes that an operator has confirmed off for the ring's next term."""
     is_synchronised: bool = False
@@ -187,7 +203,7 @@ class Ring:
 
     @property
     def peers(self) -> dict[int, Charter]:
-        """The wishes of the members that follow these rules, which leaves out those of release 1.4.0."""
+        """The charter that each member proposes. Members of release 1.4.0 propose none, and are left out."""
         return {nodeid: one.wish for nodeid, one in self.statuses.items() if one.wish is not None}
 
 
@@ -200,22 +216,22 @@ class Facts:
     ring: Ring = field(default_factory=Ring)
     services: Services = field(default_factory=Services)
     wish: Charter | None = None
-    """The charter that this node's configuration and maintenance call for now."""
+    """The charter that this node proposes, from its current configuration and maintenance mode."""
     times: dict[int, StopTimes] = field(default_factory=dict)
-    """What each node has announced. The ledger file keeps the longest time of each."""
+    """The stop times that each node has announced. The ledger file keeps the longest time for each node."""
     fenceable: frozenset[int] = frozenset()
-    """The absent nodes that have a fence device. A node that configures no fencing has to assume all."""
+    """The absent nodes that have a fence device, or all of them if this node has no fencing configured."""
     lineage: int = 0
-    """Changes with each term, unless this node is a witness of the term that it continues."""
+    """A counter that increases with each new term, unless that term continues this node's own last term."""
     is_quorate: bool = False
     is_forced: bool = False
-    """True if an operator has set expected votes in this ring that leave out the absent nodes."""
+    """True if an operator has set the expected votes in this ring so that absent nodes do not count."""
     voted_since: float = inf
-    """Since when the quorum device has voted for this node without a break. Infinity if it does not vote."""
+    """The time since which the quorum device has voted for this node, or infinity while it does not."""
     proposed_at: float = -inf
-    """When this node last sent a message as the coordinator, or else when the members sent their hellos."""
+    """The time of this node's last `BeginTerm` or `Change` in this ring, or else of its hello."""
     restricted_at: float = 0.0
-    """When this node started, or its charters last changed."""
+    """The time when this node's charters last changed, or else when its daemon started."""
 
     @property
     def has_had_term(self) -> bool:

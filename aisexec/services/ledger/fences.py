@@ -1,4 +1,4 @@
-"""Chooses the nodes to fence, and turns the results into proofs. The package `fencing` runs the devices."""
+"""Chooses the nodes to fence, and reports the results to the ledger. `fencing` runs the devices."""
 
 from __future__ import annotations
 
@@ -26,13 +26,16 @@ class FailedTests(NamedTuple):
     """The failed tests of one member's fence devices."""
 
     problems: str
-    """What has failed on which nodes."""
+    """A description of the failures, with the node on which each test ran."""
     is_fatal: bool
-    """True if no level works from the node that would have to fence the member."""
+    """True if no fence level works from the node that would have to fence the member."""
 
 
 class Fences:
-    """Follows the ledger's decision. `send` multicasts a proof, and `update` has it decide again."""
+    """Fences the nodes that the ledger waits for.
+
+    The callback `send` multicasts the result of a fence. The callback `update` makes the ledger decide again.
+    """
 
     def __init__(
         self,
@@ -52,16 +55,16 @@ class Fences:
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self._member_fences = MemberFences(context, self.fencing, update)
         self.is_leader: Callable[[str], bool] = lambda name: False
-        """Says whether the key-value store names a node as the one that wins a fence race."""
+        """Returns True if the key-value store has the named node as its leader, which wins a fence race."""
         self.is_two_node = self.is_leaving = False
         self.known_off: set[int] = set()
-        """The nodes that this node has seen off, and whose proof has not been delivered."""
+        """The nodes that this node knows to be off, but whose `ConfirmOff` has not yet been delivered."""
         self.confirmed_off: set[int] = set()
-        """The absent nodes whose proof has been delivered. Alerts and DLM depend on it."""
+        """The absent nodes whose `ConfirmOff` has been delivered. Alerts and DLM read this set."""
         self.failed_stops: Set[int] = frozenset()
         """The members of the term that cannot stop a service."""
         self.lost_at: dict[int, float] = {}
-        """When each absent node was last in a ring with this one."""
+        """The time when each absent node was last in a ring with this node."""
         self._cut_off: set[int] = set()
         """The nodes that this node has cut off from storage in this term."""
         self._confirmed_early: set[int] = set()
@@ -109,7 +112,7 @@ class Fences:
                 self.monitor.note_departure(nodeid, Departure.LEFT)
 
     def on_new_ring(self) -> None:
-        """Forget that members were off: they are back."""
+        """Clear the fencing state of the nodes that are members of the new ring."""
         members = self._facts.ring.members
         self.known_off -= members
         self.confirmed_off -= members
@@ -120,7 +123,10 @@ class Fences:
             self.fencing.cancel(nodeid)
 
     def on_term(self, *, continues: bool) -> None:
-        """Pass on the proofs that are still valid. Before a fresh term, the node may have run again."""
+        """Announce again, in the new term, the fences whose `ConfirmOff` has not been delivered.
+
+        A fresh term discards them instead, because the fenced node may have run again in the meantime.
+        """
         facts, members = self._facts, self._facts.ring.members
         if not continues:
             self.known_off.clear()
@@ -138,7 +144,7 @@ class Fences:
         self.known_off.discard(nodeid)
 
     def on_restart_announced(self, nodeid: int) -> None:
-        """Give a member whose daemon is about to restart one lease of time before it is fenced."""
+        """Postpone fencing by one lease for a member whose daemon is about to restart."""
         lease = self._facts.memory.charters.awaited_lease
         self._restart_deadlines[nodeid] = self._context.now + takeover_time(lease)
 
@@ -147,7 +153,7 @@ class Fences:
         return self._context.now < self._restart_deadlines.get(nodeid, -inf)
 
     def has_joined(self, nodeid: int) -> bool:
-        """Return True if an absent node has been a member with this daemon, or in the term's past."""
+        """Return True if this daemon, or the term, has seen the absent node as a member."""
         absence = self.decision.absences.get(nodeid)
         return nodeid in self.lost_at or (absence is not None and absence.wait.was_member)
 
@@ -168,10 +174,10 @@ class Fences:
     # Operators' commands.
 
     def confirm_off(self, nodeid: int) -> bool:
-        """Accept an operator's word that an absent node is off. Return False if that needs quorum.
+        """Accept an operator's confirmation that an absent node is off. Return False if quorum is lacking.
 
-        Outside a term, the node could boot and join another partition without our knowledge. That is ruled
-        out only if this ring has quorum, or would have it but for `wait_for_all`.
+        Without a term, the node could boot and join another partition unnoticed. The confirmation is
+        therefore accepted only if this ring has quorum, or lacks it only because of `wait_for_all`.
         """
         context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
         if not context.options.votequorum:
@@ -200,7 +206,7 @@ class Fences:
         self.monitor.record(nodeid, self.name_of(nodeid), f"{what} {here}{detail}")
 
     def fence(self, nodeid: int, reason: str, on_done: Callable[[str], None]) -> None:
-        """Make one attempt to fence another node, member or not. See `Fencing.request`."""
+        """Make one attempt to fence another node, which may be a member. See `Fencing.request`."""
 
         def done(problem: str) -> None:
             self._context.call_later(0.0, self._update)  # the node may have been lost meanwhile
@@ -216,7 +222,7 @@ class Fences:
     # Following the decision.
 
     def update(self, decision: Decision) -> float:
-        """Start and stop fencing. Return when to call this again."""
+        """Start or cancel fencing according to the decision. Return the time at which to call this again."""
         self.decision, context, statuses = decision, self._context, self._facts.ring.statuses
         self.unfencing.update(self._term if decision.term else None, self._unfencing_obstacle())
         self._note_failed_stops({one for one in statuses if decision.term and statuses[one].has_failed_stop})
@@ -234,30 +240,33 @@ class Fences:
         return min((start for start in (starts or {}).values() if start > context.now), default=inf)
 
     def _fencer(self, without: Set[int]) -> int | None:
-        """Return the member that runs the fence devices when these nodes have to be fenced."""
+        """Return the lowest id among the members that can fence and are not in `without`, or None."""
         statuses = self._facts.ring.statuses.items()
         return min((one for one, status in statuses if status.can_fence and one not in without), default=None)
 
     def _candidates(self) -> Iterator[tuple[int, float]]:
-        """Yield the nodes that have to be fenced, each with the earliest time for that."""
+        """Yield each node that has to be fenced, with the earliest time at which fencing may start."""
         if self.is_leaving and self.is_two_node:
-            return  # it would power off the only server that stays
+            # A node that is shutting down must not power off the only other server.
+            return
         for nodeid in self.decision.awaited(Use.ALL):
             absence = self.decision.absences[nodeid]
             wait = absence.wait
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
             is_spared = nodeid == UNLISTED or self._facts.services.is_in_maintenance(nodeid)
-            # Without a device the attempt only logs that one is missing, which matters if proof is needed.
+            # If the node has no fence device, an attempt only logs that fact. The log line is useful if the
+            # takeover needs proof.
             is_useful = nodeid in self._facts.fenceable or absence.needs_proof & ~wait.released
             if is_useful and not (is_fenced or is_spared):
-                # When the cluster starts, a node that is merely slow to boot gets one lease of time.
+                # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
                 start = self._grace_end(nodeid) if self.has_joined(nodeid) else wait.until
                 yield nodeid, max(start, self._restart_deadlines.get(nodeid, -inf))
 
     def waits_for_lease(self, nodeid: int) -> bool:
-        """Return True if a node that is lost may return within its lease, and is not fenced before.
+        """Return True if a lost node gets the length of its lease to return before it is fenced.
 
-        A lease that follows from Totem's timeouts adds nothing to the time that the ring has waited already.
+        That is so only if `totem.lease` is set. The default lease is derived from Totem's timeouts, which the
+        ring has already waited for.
         """
         is_unleased = self._facts.memory.charters.ever_unleased_for(nodeid)
         return bool(separate_lease(self._context)) and not is_unleased
@@ -265,7 +274,8 @@ class Fences:
     def _grace_end(self, nodeid: int) -> float:
         if not self.waits_for_lease(nodeid) or self.power_status.is_reported_off(nodeid):
             return -inf
-        # The wait of rule RELEASE also allows for stopping, which a fence makes unnecessary.
+        # `wait.until` includes time for the node to stop its clients. Subtract that time, because a fence
+        # stops them.
         lease = self._facts.memory.charters.awaited_lease
         return self.decision.absences[nodeid].wait.until - takeover_time(lease) + lease
 
@@ -285,22 +295,31 @@ class Fences:
         return self.fencing.config.delay if self.is_two_node and not wins else 0.0
 
     def _rank(self, nodeid: int) -> tuple[bool, int, int]:
-        """The store's leader wins, or else the node with more active services, or else the lower id."""
+        """Return a node's priority in a fence race, where the higher value wins.
+
+        The store's leader comes first, then the node with more active services, then the lower node id.
+        """
         return self.is_leader(self.name_of(nodeid)), self._facts.services.workload.get(nodeid, 0), -nodeid
 
     def _power_status_candidates(self) -> dict[int, str]:
-        """Return the members that would be fenced if they were lost. A ring with other software has none."""
+        """Return the members whose power status may be queried when the ring is lost.
+
+        The result is empty without a term, or if a member has no ledger. Nodes in maintenance are left out.
+        """
         ring, services = self._facts.ring, self._facts.services
         if self.decision.term is None or ring.statuses.keys() != ring.members:
             return {}
         return {one: self.name_of(one) for one in ring.members if not services.is_in_maintenance(one)}
 
     def can_power_off(self, nodeid: int) -> bool:
-        """Return True if a fence of this node gives proof."""
+        """Return True if the given node has a fence device that can power it off."""
         return bool(self.with_device([nodeid])) and self.fencing.config.can_power_off(nodeid)
 
     def _unfencing_obstacle(self) -> str:
-        """Return why this node must not unfence itself in its term: with `two_node`, both halves have one."""
+        """Return why this node must not unfence itself, or "" if it may.
+
+        With `two_node`, both nodes have a term after a split, so the absent node may have fenced this one.
+        """
         for nodeid, (wait, *_) in self.decision.absences.items() if self.is_two_node else ():
             if not (Use.SERVICES in wait.proven or wait.is_cut_off):
                 name = self.name_of(nodeid)
@@ -319,7 +338,7 @@ class Fences:
         self.monitor.follow(names, assigned, has_term=self.decision.term is not None)
 
     def is_tested(self, nodeid: int) -> bool:
-        """Return True if the member that would have to fence this one has tested its devices."""
+        """Return True if the given node's fence devices were tested by the member that would fence it."""
         fencer = self._fencer(without={nodeid})
         return fencer is not None and self.monitor.has_tested(fencer, nodeid)
 
@@ -350,13 +369,16 @@ class Fences:
         return self._facts.services.has_failed_stop and self.is_to_be_removed(self._context.nodeid)
 
     def is_to_be_removed(self, nodeid: int) -> bool:
-        """Return True if a member is fenced or reset for its failed stop."""
+        """Return True if a member has to be fenced or reset because it failed to stop a service."""
         if nodeid not in self.failed_stops or self._facts.services.is_in_maintenance(nodeid):
             return False
         return self._context.map.text("amf.fence_failed_stop") != "no" and self._is_dispensable(nodeid)
 
     def _is_dispensable(self, nodeid: int) -> bool:
-        """Return True if the others can count on a term. Otherwise a fence would stop their services, too."""
+        """Return True if the remaining members would keep a term without this member.
+
+        Otherwise, fencing the member would stop their services, too.
+        """
         facts = self._facts
         others, has_vote = facts.ring.members - self.failed_stops - {nodeid}, facts.voted_since < inf
         each = (one.voters for one in facts.memory.charters.each)
@@ -364,7 +386,7 @@ class Fences:
         return bool(others) and all(are_enough)
 
     def describe_failed_stop(self, nodeid: int) -> str:
-        """Return what a failed stop waits for, as a phrase to follow "waiting for"."""
+        """Describe what must happen after a member's failed stop, as a phrase to follow "waiting for"."""
         name, is_removed = self.name_of(nodeid), self.is_to_be_removed(nodeid)
         if is_removed and self.can_power_off(nodeid):
             return f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"

@@ -1,9 +1,11 @@
 """Keeps the members of release 1.4.0 serving during a rolling upgrade. The next release deletes this file.
 
-The two designs run side by side, and neither trusts the other. To the rules of this release, such a member
-has no ledger, and the doubt lasts while it is there. To the member, this node's hello says that every node
-needs proof. So the ring grants and starts only while all nodes are members or proven off, and otherwise keeps
-what its members hold.
+The old and the new protocol run side by side, and each makes its most cautious assumption about the other.
+The new rules treat an old member as having no ledger, and keep `is_doubted` set while it is present. This
+node's hello tells the old members that every takeover needs proof.
+
+The ring therefore grants locks and starts services only while every node is a member or proven off. Otherwise
+it only keeps what its members hold.
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ _TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
 _HAS_COMPLETE_TABLES, _KEPT_DEVICE_VOTE, _IS_TWO_NODE, _HAS_OLD_VOTERS = 4, 8, 32, 128
 _FENCE, _FENCE_REQUIRED, _TAKEOVER = 0x100, 0x200, 0x400
-"""Flags of a record, beside its unleased uses. `_TAKEOVER` is multiplied by a `Use`."""
+"""Flags in a node's record, above the bits of its unleased uses. `_TAKEOVER` is multiplied by a `Use`."""
 
 
 class _Witness(NamedTuple):
@@ -65,7 +67,7 @@ class _Witness(NamedTuple):
     has_complete_tables: bool
     kept_device_vote: bool
     voters: object
-    """A value that is equal for members with the same voters, or None if they have changed."""
+    """A value for comparing the members' voter sets, or None if this member's voters have changed."""
 
 
 def _term_message(function: Function, term: TermId, *numbers: int, tail: bytes = b"") -> bytes:
@@ -77,7 +79,7 @@ def _digest(voter_set: VoterSet) -> int:
 
 
 class Release140:
-    """Speaks the old protocol while a member needs it. `deliver` passes its messages to the ledger."""
+    """Runs the 1.4.0 protocol while a member needs it, and passes received messages to `deliver`."""
 
     def __init__(
         self, context: Context, facts: Facts, deliver: Callable[[int, int, LedgerMessage | None], None]
@@ -86,17 +88,17 @@ class Release140:
         self._facts = facts
         self._deliver = deliver
         self._last_term = NO_TERM
-        """The last term of the old protocol, unless this node has been in a term without it since."""
+        """The last term of the old protocol, or NO_TERM after a later term without that protocol."""
         self.with_current_tables = self.with_current_services = frozenset[int]()
-        """The members whose locks, and whose table of services, release 1.4.0 lets win a merge."""
+        """The members whose lock table, and whose service table, win a merge under the rules of 1.4.0."""
         self._witnesses: dict[int, _Witness] = {}
         self._has_term: bool | None = None
-        """Whether the old protocol has a term in this ring, or None while that is open."""
+        """Whether the old protocol has a term in this ring, or None until that is announced."""
         self._sent: object = None
         self._announcements = self._acknowledged = 0
         self._has_failed_stop = False
         self._confirmed: set[int] = set()
-        """The nodes whose proof the old term has."""
+        """The nodes for which this node has sent `CONFIRM_OFF` in the old protocol's current term."""
 
     @property
     def is_needed(self) -> bool:
@@ -109,7 +111,7 @@ class Release140:
         self._witnesses, self._has_term, self._sent = {}, None, None
 
     def adjusted(self, decision: Decision) -> Decision:
-        """Return the decision with the values on which the tables of all members have to agree."""
+        """Return the decision with the old protocol's term, so that old and new members stay consistent."""
         if not self._witnesses or decision.is_deciding:
             return decision
         if self._has_term is None:
@@ -118,10 +120,12 @@ class Release140:
         return decision._replace(accepts_commands=self._has_term, term=term)
 
     def given_up(self, nodeid: int, use: Use) -> Use:
-        """Return what a leave message for `use` gives up.
+        """Return the uses that a member gives up with a leave message for `use`.
 
-        An old member sends none for what it does not use, and would be fenced while it is being upgraded.
-        It does send one for its locks if it can be fenced, and takes no part in durable state from then on.
+        A 1.4.0 member sends no leave message for a service that it does not use, so it would be fenced during
+        its upgrade. If it can be fenced, it always sends the leave message for locks, and then stops using
+        durable state. That message therefore also stands for durable state, and for services if the node
+        hosts none.
         """
         if use is not Use.LOCKS or nodeid not in self._context.previous_release:
             return use
@@ -129,7 +133,11 @@ class Release140:
 
     @property
     def leaving(self) -> Set[int]:
-        """The old members that have announced their leave. One that has no resource open omits locks."""
+        """The 1.4.0 members that have announced their leave.
+
+        The lock service needs this set, because a member with no open lock resource may omit its own leave
+        message.
+        """
         return self._context.previous_release & self._facts.ring.left.keys()
 
     # Sending.
@@ -139,7 +147,11 @@ class Release140:
         return ([self._old_hello(hello)] if self.is_needed else []) + self.translated(hello)
 
     def translated(self, message: LedgerMessage) -> list[bytes]:
-        """Return the encodings of a message. An old member drops one of no ring without a warning."""
+        """Return the wire messages that carry a ledger message.
+
+        In a mixed ring, the message is wrapped in an old `STORED` message with ring number 0, which 1.4.0
+        members drop silently.
+        """
         data = codec.encode(self._facts.ring.seq, message)
         if not self.is_needed:
             return [data]
@@ -159,7 +171,8 @@ class Release140:
         records = [_RECORD.pack(one, *numbers, _digest(voter_set)) for one in (self._facts.nodeid, *absent)]
         proven = {one.nodeid: one.proven for one in memory.waits}
         is_settled = Use.LOCKS | Use.SERVICES in memory.settled
-        # Each absent node is a suspect. In a term that is not settled, it may even have acted.
+        # Report that every absent node may hold resources. If the term is not settled, also report that the
+        # node may have acted in another partition.
         doubts = True, False, not is_settled, False
         absences = [_ABSENCE.pack(one, 0, proven.get(one, 0), *doubts) for one in absent]
         bits = _HAS_COMPLETE_TABLES * (is_settled and self._last_term != NO_TERM)
@@ -174,7 +187,7 @@ class Release140:
     def update(
         self, decision: Decision, status: Status, off: Set[int], *, is_synced: bool
     ) -> Iterator[bytes]:
-        """Yield the old messages that are due. `off` are the nodes that have been confirmed off."""
+        """Yield the 1.4.0 messages that are due. `off` holds the nodes that have been confirmed off."""
         facts, ring = self._facts, self._facts.ring
         if not self._witnesses or decision.is_deciding:
             return
@@ -185,7 +198,8 @@ class Release140:
             else:
                 kept_vote = self._witnesses[facts.nodeid].kept_device_vote and facts.voted_since < inf
                 yield _term_message(Function.BEGIN_TERM, decision.term, kept_vote)
-        # Whatever an old member announces, the doubt on this node's disk allows for it.
+        # Any lease announcement can be acknowledged: this node has stored `is_doubted`, so it needs proof for
+        # every takeover, even after a restart.
         if self._has_term and is_synced and self._announcements > self._acknowledged:
             self._acknowledged = self._announcements
             digest = _digest(voters(self._context))

@@ -1,4 +1,4 @@
-"""The charter that this node's configuration calls for. It counts only once a term has adopted it."""
+"""Builds a charter from this node's configuration. That charter applies only after a term adopts it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KEYS: Final = (
 
 
 def configured_charter(context: Context) -> Charter:
-    """Return the charter of this node's files and cmap keys, in which no node is in maintenance."""
+    """Return the charter that this node's files and cmap keys describe, ignoring maintenance mode."""
     quorum = view.quorum_view(context)
     votes = quorum.votes or ((context.nodeid, 1),)
     stands_alone = len(quorum.votes) == 1 or quorum.is_pair
@@ -38,7 +38,7 @@ def configured_charter(context: Context) -> Charter:
 
 
 def fence_policy(status: Status) -> set[str]:
-    """Return the keys of the fence policy that are switched on in a member's files."""
+    """Return the fence policy keys that are enabled in a member's configuration."""
     assert status.wish is not None
     keys = {key: use in status.wish.takeover for use, key in TAKEOVER_KEYS.items()}
     keys |= {"amf.fence": status.can_fence, "amf.fence_required": status.wish.requires_fence}

@@ -20,12 +20,12 @@ SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 5.0
 
 
 def doubted(wish: Charter) -> Charters:
-    """Rule EMPTY: return the set of a node that has no charter, given its configuration."""
+    """Rule EMPTY: return the charters for a node that has stored none: its configured one, as doubted."""
     return Charters((wish,), is_doubted=True)
 
 
 class Storage:
-    """Writes the file whenever its contents change. Calls `on_synced` when they have reached the disk."""
+    """Writes the ledger file whenever its contents change, and calls `on_synced` once they are on disk."""
 
     def __init__(self, context: Context, on_synced: Callable[[], None]) -> None:
         self._context = context
@@ -34,7 +34,7 @@ class Storage:
         self._poll: Alarm | None = None
 
     def load(self, facts: Facts, wish: Charter) -> None:
-        """Put the file's contents into the facts. A damaged file counts as a lost disk."""
+        """Load the ledger file into `facts`. A damaged file is treated like a lost disk."""
         machine, here = self._context.machine, facts.nodeid
         content, charters, stop_ms = machine.load(LEDGER_FILE), None, dict[int, int]()
         unleased: tuple[int, ...] = ()
@@ -52,7 +52,7 @@ class Storage:
 
     @property
     def is_synced(self) -> bool:
-        """True if a restart would find what `store` was last given."""
+        """True if the contents from the last call of `store` have reached the disk."""
         return self._written is not None and self._poll is None
 
     def store(self, facts: Facts) -> None:

@@ -17,14 +17,17 @@ from aisexec.services.ledger.facts import NO_TERM, UNLISTED, BeginTerm, Facts, M
 
 
 def keeps_term(facts: Facts) -> bool:
-    """Rule TERM: return True while the ring's term may last. A break in the device's vote has ended it."""
+    """Rule TERM: return True if the ring's term may continue.
+
+    The quorum device's vote counts only if it has been uninterrupted since the coordinator's last proposal.
+    """
     members = facts.ring.members | _overridden(facts)
     has_kept_vote = facts.voted_since <= facts.proposed_at
     return facts.is_quorate and facts.memory.charters.is_majority(members, with_device=has_kept_vote)
 
 
 def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
-    """Return the message that begins a term in this ring, or None if it may have none."""
+    """Return the `BeginTerm` message for this ring, or None if the ring may not have a term."""
     ring = facts.ring
     if not facts.is_quorate:
         return None
@@ -43,7 +46,10 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
 
 
 def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory | None:
-    """Rule CONTINUE: return what the witnesses of a term remember, if no other term can have begun since."""
+    """Rule CONTINUE: return the merged memory of the term that the new term continues, or None.
+
+    A term can be continued if its witnesses, the members that remember it, rule out any later term.
+    """
     found = []
     for term in sorted({one.term for one in memories.values()} - {NO_TERM}):
         own = {nodeid: one for nodeid, one in memories.items() if one.term == term}
@@ -53,28 +59,34 @@ def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memo
         if are_enough(charters, witnesses, with_device) and are_all(charters, witnesses, facts.ring.members):
             waits = _joined(wait for one in own.values() for wait in one.waits)
             if not charters.is_majority(witnesses, with_device=False):
-                # The absent nodes may have renewed their leases until the device decided for this ring.
+                # The absent nodes may have renewed their leases until the quorum device voted for this ring.
                 restart = now + takeover_time(charters.awaited_lease)
                 waits = tuple(one._replace(until=max(one.until, restart)) for one in waits)
             settled = reduce(or_, (one.settled for one in own.values()))
             found.append(Memory(charters, True, term, waits, settled))
-    return found[0] if len(found) == 1 else None  # two would mean that a break of the vote went unnoticed
+    # Two candidates would mean that an interruption of the device's vote went unnoticed.
+    return found[0] if len(found) == 1 else None
 
 
 def are_enough(charters: Charters, witnesses: Set[int], with_device: bool) -> bool:
-    """Return True if any other term would have needed one of the witnesses."""
+    """Return True if the witnesses are a majority, so that no other term can have begun without one."""
     return charters.is_majority(witnesses, with_device=with_device)
 
 
 def are_all(charters: Charters, witnesses: Set[int], members: Set[int]) -> bool:
-    """Return False if a member that is no witness may have had a term by itself, and given proofs in it."""
+    """Return True if all members are witnesses, or if no charter is proof-only.
+
+    Under a proof-only charter, a member that is not a witness may have had a term of its own, and fenced
+    nodes in it.
+    """
     return witnesses == members or not charters.is_proof_only
 
 
 def stays_witness(charters: Charters, has_left_others: bool) -> bool:
-    """Return False if a node that restarts has given others the proof that it is off.
+    """Return True if a restarting node may still count as a witness of its last term.
 
-    Two nodes that leave at once have proof of each other, and each could go on by itself as a witness.
+    Under a proof-only charter it may not, once it has sent a leave message to other members. Two nodes that
+    leave at once would each have proof that the other is off, and both could continue the term alone.
     """
     return not (has_left_others and charters.is_proof_only)
 
@@ -85,7 +97,7 @@ def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
 
 
 def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
-    """Return one wait for each node. A release is a fact if any witness knows it; times take the longest."""
+    """Merge the witnesses' waits into one for each node, keeping every release and the longest times."""
     found: dict[int, Wait] = {}
     for one in waits:
         other = found.setdefault(one.nodeid, one)
@@ -101,12 +113,12 @@ def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
 
 
 def _longest(*announced: StopTimes) -> StopTimes:
-    """Return times that count on no watchdog and on no single service."""
+    """Return the longest of the stop and reset times, as a plain stop time without digest or watchdog."""
     return StopTimes(max(max(one.stop_ms, one.reset_ms) for one in announced))
 
 
 def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
-    """Return the memory of a term that may have missed others, and therefore waits for every absent node."""
+    """Return the memory for a fresh term. Such a term may have missed others, and awaits all absent nodes."""
     ring, charters = facts.ring, united(one.charters for one in memories.values())
     charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
     until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)
@@ -125,7 +137,7 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
 
 
 def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters) -> bool:
-    """Rule EMPTY: return True if a member may have lost a charter, or has no disk that could hold one."""
+    """Rule EMPTY: return True if a member may have lost a charter, or has no ledger to store one."""
     ring = facts.ring
     has_state = any(one.has_had_state for one in memories.values()) or ring.statuses.keys() > memories.keys()
     if not has_state and charters.covers(memories.keys()):
@@ -134,7 +146,9 @@ def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters)
 
 
 def device_overlap(charters: Charters, members: Set[int]) -> float:
-    """Rule RELEASE: return the seconds for which absent nodes may still count the vote that this ring needs.
+    """Rule RELEASE: return the seconds for which absent nodes may still count the quorum device's vote.
+
+    The result is 0 if the members are a majority without that vote.
     """
     if charters.is_majority(members, with_device=False):
         return 0.0
@@ -147,7 +161,10 @@ def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
 
 
 def _overridden(facts: Facts) -> frozenset[int]:
-    """Return the nodes that are proven off and removed. They count as having voted (assumption 1)."""
+    """Return the nodes that are proven off, and that no member's nodelist has any more.
+
+    Their votes count for this ring (assumption 1 in docs/internals/ledger.md).
+    """
     waits = facts.memory.waits if facts.ring.has_term else ()
     if any(one.expected_nodes for one in facts.ring.statuses.values()):
         return frozenset()  # without a nodelist, no file removes a node
@@ -155,7 +172,10 @@ def _overridden(facts: Facts) -> frozenset[int]:
 
 
 def _members_only(facts: Facts, charters: Charters) -> Charters:
-    """Return the charter that `corosync-quorumtool -e` forces, like etcd's `--force-new-cluster`."""
+    """Return a charter of only the current members, as forced by `corosync-quorumtool -e`.
+
+    This corresponds to etcd's `--force-new-cluster`.
+    """
     wish = facts.ring.peers[facts.nodeid]
     votes = tuple((nodeid, 1) for nodeid in sorted(facts.ring.members))
     voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
@@ -164,10 +184,11 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
 
 
 def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
-    """Rule RELEASE: return the wait for a member of the last term, whose ring has ended at `ended_at`."""
+    """Rule RELEASE: return the `Wait` for a member of the last term, whose ring ended at `ended_at`."""
     memory, times = facts.memory, facts.times.get(nodeid, StopTimes())
-    # A node that may have quorum by itself feeds its watchdog. In a term that was not settled, it may still
-    # have run what an earlier daemon with other settings had started.
+    # Under a proof-only charter, the node may keep quorum and feed its watchdog, so no reset can be assumed.
+    # If the term was not settled, the node may still run services that an earlier daemon started with other
+    # stop times.
     if memory.charters.is_proof_only:
         times = times._replace(stop_ms=max(times.stop_ms, times.reset_ms), reset_ms=0)
     if Use.SERVICES not in memory.settled:
@@ -177,7 +198,10 @@ def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
 
 
 def after_ring(facts: Facts, ended_at: float) -> tuple[Wait, ...]:
-    """Return the waits once the ring has broken. From then on, no member can renew a lease in it."""
+    """Return the waits after the ring has broken, adding one for each other member of its term.
+
+    The new waits count from `ended_at`, because no member can renew its lease in a broken ring.
+    """
     ring, memory = facts.ring, facts.memory
     waits = {one.nodeid: one for one in memory.waits}
     if facts.has_had_term:
