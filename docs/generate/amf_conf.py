@@ -1,0 +1,321 @@
+"""Generates the tables of docs/reference/amf-conf.md: python -m docs.generate.amf_conf
+
+The parsers declare the keys, the steps that accept each option, and most defaults. The descriptions are here,
+and generation fails unless they cover exactly the declared keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from aisexec.config.amf import alerts, node_checks
+from aisexec.config.amf.components import CHECK_PERIOD, MOUNT_TIMES
+from aisexec.config.amf.hooks import HOOK_KEYS, HOOKS
+from aisexec.config.amf.services import SERVICE_KEYS
+from aisexec.config.amf.steps import STEP_OPTIONS, STOP_COMMAND
+from aisexec.config.types.cluster import DEFAULT_TIMES, HOOK_TIMEOUT, LINK_CHECK, Alert, NodeCheck, Redundancy
+from aisexec_tools.monitoring.exporter.document import page_with
+
+PAGE: Final = Path(__file__).parents[1] / "reference" / "amf-conf.md"
+
+
+class Key(NamedTuple):
+    """The description of one key."""
+
+    value: str
+    meaning: str
+    default: str = ""
+
+
+_CHECK: Final = NodeCheck("")
+_ALERT: Final = Alert("")
+_AGENT_TIME: Final = "An agent's default comes from its metadata."
+
+STEPS: Final = {
+    "run": Key("COMMAND", "Runs a program that stays in the foreground."),
+    "unit": Key(
+        "NAME.service", "Starts a systemd unit. Disable the unit, so that it does not start at boot."
+    ),
+    "agent": Key(
+        "ocf:PROVIDER:NAME PARAMETER=VALUE ...",
+        "Runs an [OCF resource agent](../operating/amf.md#ocf-resource-agents).",
+    ),
+    "mount": Key(
+        "DEVICE DIRECTORY [TYPE [OPTIONS]]", "Mounts a file system. Mark it `noauto` in `/etc/fstab`."
+    ),
+    "address": Key(
+        "ADDRESS/PREFIX [DEVICE]",
+        "Adds a virtual IP (IPv4 or IPv6). The default device is the one in the address's subnet."
+        " A link-local IPv6 address can be used once per device, if each line names its device.",
+    ),
+}
+
+OPTIONS: Final = {
+    "check": Key(
+        "COMMAND", "Runs a health check. The step counts as started only after the check has succeeded."
+    ),
+    "every": Key("DURATION", "Sets the interval between checks.", f"{CHECK_PERIOD:g} s. {_AGENT_TIME}"),
+    "fall": Key("NUMBER", "The step has failed after this many failed checks in a row.", "1"),
+    "rise": Key("NUMBER", "The step has started after this many successful checks in a row.", "1"),
+    "check_timeout": Key(
+        "DURATION",
+        "A check that takes longer has failed.",
+        f"The interval, but at least 1 s and at most 5 s. {_AGENT_TIME}",
+    ),
+    "check_user": Key("NAME[:GROUP]", "Runs the check as this user.", "the step's user"),
+    "start": Key(
+        "DURATION",
+        "Sets the start timeout.",
+        f"{DEFAULT_TIMES.instantiate:g} s, or {MOUNT_TIMES.instantiate:g} s for a mount. {_AGENT_TIME}",
+    ),
+    "stop": Key(
+        "DURATION",
+        "Sets the stop timeout. Any remaining processes are then killed.",
+        f"{DEFAULT_TIMES.terminate:g} s. {_AGENT_TIME}",
+    ),
+    STOP_COMMAND: Key(
+        "COMMAND",
+        "Stops the program with this [command](../operating/stopping.md#stop-commands) instead of SIGTERM."
+        " The command also runs before each start.",
+    ),
+    "prepare": Key("COMMAND", "Runs a command that must succeed before each start."),
+    "user": Key("NAME[:GROUP]", "Runs the program, its check and its stop command as this user.", "root"),
+    "directory": Key("/PATH", "Sets the working directory.", "`/`"),
+    "environment": Key(
+        "NAME=VALUE ...",
+        "Adds environment variables, whose values are [hidden in output](../operating/alerts.md#secrets)."
+        " The line can be repeated.",
+    ),
+    "limits": Key(
+        "NAME=VALUE ...",
+        "Sets resource limits, such as `nofile=65536`, `core=unlimited`, `memlock=64M` or `nproc=100:200`"
+        " (soft:hard).",
+    ),
+    "standby": Key(
+        "NUMBER", "Runs [replicas](../operating/amf.md#replicas) on this many other nodes, or on `all`."
+    ),
+    "promoted": Key(
+        "NUMBER", "Runs [primaries](../operating/amf.md#multiple-primaries) on this many nodes, or on `all`."
+    ),
+    "timeouts": Key(
+        "ACTION=DURATION ...",
+        "Sets the timeouts of the actions `promote`, `demote`, `notify` and `meta-data`."
+        " For `monitor`, use `check_timeout`.",
+    ),
+    "meta": Key(
+        "NAME=VALUE ...",
+        "Sets meta attributes. The agent reads them from `OCF_RESKEY_CRM_meta_NAME` or with"
+        " `crm_resource --meta`.",
+    ),
+}
+
+SERVICE: Final = {
+    "nodes": Key(
+        "NODE ...", "Lists the nodes that may run the service, in order of preference.", "all nodes"
+    ),
+    "copies": Key(
+        "NUMBER",
+        "Runs the service on this many nodes at once, or on `all`."
+        " Each `address` line must list one virtual IP per copy.",
+        "1",
+    ),
+    "with": Key(
+        "SERVICE ...",
+        "Runs the service [on the same node](../operating/placement.md#services-that-move-together) as these"
+        " services (colocation).",
+    ),
+    "optional": Key("yes", "The services in `with` never move for the sake of this service.", "`no`"),
+    "after": Key(
+        "SERVICE ...",
+        "Starts the service after these services, and stops it before them (ordering)."
+        " If such a service has a copy on the same node, that copy counts.",
+    ),
+    "apart": Key(
+        "SERVICE ...",
+        "Keeps the service [off the nodes](../operating/placement.md#services-that-stay-apart) of these"
+        " services (anti-colocation).",
+    ),
+    "prefer_apart": Key("SERVICE ...", "Shares a node with these services only if no other node is usable."),
+    "failback": Key(
+        "DURATION",
+        "[Returns](../operating/placement.md#failback) to a preferred node once that node has been usable for"
+        " this long. With `yes`, the service returns at once.",
+        "`no`",
+    ),
+    "enabled": Key(
+        "no", "Keeps the service stopped, and also the services that run `with` or `after` it.", "`yes`"
+    ),
+    "node_checks": Key("NAME ...", "Moves the service when one of these [node checks](#node-checks) fails."),
+    "cleanup": Key(
+        "COMMAND",
+        "Runs a command whenever the service has stopped on a node, even after a crash."
+        " Other nodes wait for the command before they take over.",
+    ),
+    "address_probe": Key(
+        "no",
+        "Adds the [virtual IPs](../operating/amf.md#virtual-ips) without probing for a duplicate.",
+        "`yes`",
+    ),
+}
+
+SERVICE_HOOKS: Final = {
+    "on_active": Key("COMMAND", "Runs on a node when the service has started or been promoted there."),
+    "on_standby": Key("COMMAND", "Runs on a node when that node becomes a standby for the service."),
+    "on_failed": Key(
+        "COMMAND", "Runs on a node when the service, its link or a node check has failed there."
+    ),
+    "on_stopped": Key(
+        "COMMAND", "Runs on a node when an operator, an expired lease or a shutdown stops the service there."
+    ),
+    "on_change": Key("COMMAND", "Runs on each of these changes, after the hook of the new state."),
+    "hook_timeout": Key("DURATION", "Limits each run of a hook.", f"{HOOK_TIMEOUT:g} s"),
+    "hook_user": Key("NAME[:GROUP]", "Runs the hooks as this user.", "root"),
+    **{f"{hook}_user": Key("NAME[:GROUP]", f"Runs `{hook}` as this user.", "`hook_user`") for hook in HOOKS},
+}
+
+TESTS: Final = {
+    "ping": Key(
+        "HOST ...", "Passes if at least one host answers within a second. The node needs the `ping` program."
+    ),
+    "link": Key("DEVICE", "Passes if the network device exists, is up and has a carrier."),
+    "space": Key(
+        "/PATH SIZE",
+        "Passes if the file system has this much free space for ordinary users."
+        " The size ends with `K`, `M`, `G`, `T` or `%`.",
+    ),
+    "drain": Key("/PATH", "Passes if the file does not exist."),
+    "run": Key("COMMAND", "Passes if the command exits with status 0."),
+}
+
+TEST_OPTIONS: Final = {
+    "every": Key(
+        "DURATION",
+        "Sets the interval between tests.",
+        f"{_CHECK.period:g} s, or {LINK_CHECK.period:g} s for `link`",
+    ),
+    "fall": Key(
+        "NUMBER",
+        "The check has failed after this many failed tests in a row.",
+        f"{_CHECK.fall}; 3 for `ping`; {LINK_CHECK.fall} for `link`",
+    ),
+    "rise": Key(
+        "NUMBER",
+        "The check has recovered after this many successful tests in a row.",
+        f"{_CHECK.rise}, or {LINK_CHECK.rise} for `link`",
+    ),
+    "timeout": Key(
+        "DURATION",
+        "A test that takes longer is killed and has failed. `link` does not accept this option.",
+        f"{_CHECK.timeout:g} s; for `ping`, 4 s plus 1 s per host",
+    ),
+    "user": Key("NAME[:GROUP]", "Runs the test as this user. `link` does not accept this option.", "root"),
+    "weight": Key(
+        "NUMBER",
+        "A service prefers the node whose failing checks have the lowest total weight.",
+        f"{_CHECK.weight}",
+    ),
+    "if_all_fail": Key(
+        "stop", "The service never runs where the check fails, even if no other node is left.", "`stay`"
+    ),
+}
+
+ALERT: Final = {
+    "webhook": Key(
+        "URL",
+        "Posts each event as JSON, or in a"
+        " [chat or Alertmanager format](../operating/alerts.md#chat-services-and-alertmanager)."
+        " `https://USER:PASSWORD@HOST/` uses basic authentication.",
+    ),
+    "run": Key("COMMAND", "Runs a command for each event."),
+    "events": Key(
+        "EVENT ...",
+        "Selects the [events](../operating/alerts.md#events) to send."
+        " `service`, `node`, `fencing` and `quorum` select all events that begin with that word.",
+        "all events",
+    ),
+    "timeout": Key(
+        "DURATION",
+        "Limits the time for one event. A command is then killed with its children.",
+        f"{_ALERT.timeout:g} s",
+    ),
+    "user": Key("NAME[:GROUP]", "Sends the alert as this user.", "root"),
+    "environment": Key(
+        "NAME=VALUE ...",
+        "Sets variables for the command. A webhook uses `https_proxy` and `SSL_CERT_FILE`."
+        " The line can be repeated.",
+    ),
+    "header": Key("NAME: VALUE", "Adds an HTTP header to the webhook's request. The line can be repeated."),
+    "recipient": Key(
+        "TEXT",
+        "The command runs once for each `recipient` line, and gets the value as `CRM_alert_recipient`.",
+    ),
+    "timestamp_format": Key(
+        "FORMAT",
+        "Sets the format of the command's `CRM_alert_timestamp`, as for `date`.",
+        f"`{_ALERT.timestamp_format}`",
+    ),
+}
+
+MODELS: Final = {
+    Redundancy.TWO_N: "One service unit is active for all the work, one is standby, and the rest are spares.",
+    Redundancy.N_PLUS_M: "Several active units share the work, and other units are their standbys.",
+    Redundancy.N_WAY: "Each unit is active for some work and standby for other work."
+    " The components need `saAmfCompCapability = x_active_and_y_standby`.",
+    Redundancy.N_WAY_ACTIVE: "Several units are active for the same work.",
+    Redundancy.NONE: "Each unit has its own work and no standby.",
+}
+
+
+def table(described: Mapping[str, Key], declared: Collection[str], *, steps: bool = False) -> Iterator[str]:
+    """Yield a table of keys. With `steps`, add the steps that accept each key.
+
+    Raise ValueError if a declared key has no description, or a described key is not declared.
+    """
+    if wrong := sorted(set(described) ^ set(declared)):
+        raise ValueError(f"the parser and {Path(__file__).name} disagree about these keys: {wrong}")
+    columns = {
+        "Line": [f"`{name.split()[0]} = {key.value}`" for name, key in described.items()],
+        "Meaning": [key.meaning for key in described.values()],
+    }
+    if any(key.default for key in described.values()):
+        columns["Default"] = [key.default for key in described.values()]
+    if steps:
+        columns["Steps"] = [_steps_with(name) for name in described]
+    yield f"| {' | '.join(columns)} |"
+    yield "|" + "---|" * len(columns)
+    for cells in zip(*columns.values(), strict=True):
+        yield f"| {' | '.join(cells)} |"
+
+
+def _steps_with(option: str) -> str:
+    found = [f"`{step}`" for step in STEPS if option in STEP_OPTIONS[step]]
+    return "all" if len(found) == len(STEPS) else ", ".join(found)
+
+
+def _models() -> Iterator[str]:
+    yield from ("| `saAmfSGRedundancyModel` | Meaning |", "|---|---|")
+    for model in Redundancy:
+        yield f"| `{model.value}` | {MODELS[model]} |"
+
+
+def updated(text: str) -> str:
+    """Return the page with current tables."""
+    tables = {
+        "steps": table(STEPS, STEP_OPTIONS),
+        "step options": table(OPTIONS, {key for keys in STEP_OPTIONS.values() for key in keys}, steps=True),
+        "service options": table(SERVICE, set(SERVICE_KEYS) - set(HOOK_KEYS)),
+        "hooks": table(SERVICE_HOOKS, HOOK_KEYS),
+        "tests": table(TESTS, node_checks._TESTS),
+        "test options": table(TEST_OPTIONS, node_checks.OPTIONS),
+        "alerts": table(ALERT, (*alerts.SINGLE, *alerts.REPEATED)),
+        "models": _models(),
+    }
+    for name, lines in tables.items():
+        text = page_with(text, name, lines)
+    return text
+
+
+if __name__ == "__main__":
+    PAGE.write_text(updated(PAGE.read_text("utf-8")), "utf-8")
