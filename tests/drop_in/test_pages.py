@@ -177,11 +177,9 @@ def test_backup(site: Site) -> None:
 
 def test_services(site: Site) -> None:
     amf = "service web {\n    run = sleep 1000000\n    nodes = alpha beta\n}\n"
-    for name in SERVERS.split():
-        site.machines[name].path("/etc/corosync/amf.conf").write_text(amf)
+    site.machines["alpha"].path("/root/amf.conf").write_text(amf)
     page = Page("amf", site)
-    page.type("aisexec -t", SERVERS)
-    page.type("corosync-cfgtool -R", "alpha")
+    page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
     page.type("aisctl status", "gamma", see="healthy  alpha")
     page.type("aisctl service move web beta", "gamma")
     page.type("aisctl service why web", "gamma", see="beta")
