@@ -113,7 +113,11 @@ class Node(NamedTuple):
 
 @record
 class QuorumChange(NamedTuple):
-    """An event that reports whether this node's partition is quorate, and the state of every known node."""
+    """An event that reports whether this node's partition is quorate, and the state of every known node.
+
+    It is sent when a membership change is complete, when quorum changes, and when a quorum device registers,
+    unregisters or votes.  `nodes` is not sorted.  `context` is the number that was passed to `trackstart`.
+    """
 
     context: int
     quorate: bool

@@ -386,7 +386,10 @@ class Handle(ContextHandle[Notification]):
     # --- all keys ------------------------------------------------------------------------------
 
     def iteration(self, prefix: Key = "") -> Iteration:
-        """Iterate in byte order over the keys that start with `prefix` (cmap_iter_init(3))."""
+        """Iterate in byte order over the keys that start with `prefix` (cmap_iter_init(3)).
+
+        The iteration is not a snapshot, so a key can be deleted meanwhile.
+        """
         return Iteration(self, prefix)
 
     def mapping(self, prefix: str = "") -> MapView:
@@ -412,6 +415,7 @@ class Handle(ContextHandle[Notification]):
         prefix: track all keys that start with `key`, which may be empty.  This equals PREFIX in `events`.
         callback: called by `dispatch` with the handle and a `Notification`.  `events` and `aevents` need no
         callback.  A change that matches several tracks is reported once for each.
+        Setting a key to its current value is not reported.  Keys of the stats map are polled for changes.
         Raises NameTooLongError, InvalidParamError for unknown events, and NotSupportedError if a prefix in
         the stats map is tracked without both ADD and DELETE.
         """

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 class MapView(MutableMapping[str, Plain]):
     """A live dictionary view of the keys under a prefix.  Every access is a request to the daemon.
 
+    An assigned str, bytes or float implies the key's type.  An int needs an existing integer key.
     A missing key raises KeyError; other errors are those of the handle's methods.
     """
 

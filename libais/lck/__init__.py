@@ -210,7 +210,10 @@ class Lock:
             )
 
     def fileno(self) -> int:
-        """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it."""
+        """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it.
+
+        The descriptor stays readable once the lock is lost.  The first call opens two descriptors.
+        """
         socket = self._handle.fileno()
         with self._handle._dispatch_lock:
             watch = self._watch = self._watch or Watch(socket)

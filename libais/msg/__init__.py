@@ -369,7 +369,7 @@ class Handle(WaitingHandle[Event]):
         prefetch: int = 1,
         timeout: float | None = None,
     ) -> WorkQueue:
-        """The asyncio form of `work_queue`."""
+        """The asyncio form of `work_queue`.  It blocks the event loop while it connects to the daemon."""
         request = open_request(
             name, durable=durable, size=size, ack_timeout=ack_timeout, max_deliveries=max_deliveries,
             dead_letter=dead_letter, prefetch=prefetch,
@@ -475,6 +475,8 @@ class Handle(WaitingHandle[Event]):
         """Return a group's current queues, subscribe to its changes, or both (saMsgQueueGroupTrack).
 
         For `flags`, see `libais.clm.Handle.cluster_track`.  Raises NotExistError or BadFlagsError.
+        An event is sent when a queue is added, removed, opened or closed.  For a program that is far behind,
+        one event has the net changes of several queues.
         """
         what = "saMsgQueueGroupTrack"
         request = MsgTrackRequest(

@@ -128,6 +128,7 @@ class Queue(Closing):
 
         All returned messages have left the queue, so they are lost if the program dies before processing
         them.
+        With `msg.removal: first` in corosync.conf, the call returns only one message.
         """
         return self._get_many(most, timeout)[0]
 

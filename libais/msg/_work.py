@@ -148,6 +148,8 @@ class WorkQueue(Closing):
 
     Threads and tasks may share it; they then share its `prefetch`.  Except in `get`, a timeout of None means
     the handle's `retry_for`.  A call that times out raises NoQuorumError if the node has no quorum.
+    A call waits up to a second beyond its timeout for the answer to a request that it has already sent.
+    A work queue cannot be opened with `Handle.open`, and cannot join a queue group.
     """
 
     def __init__(self, connection: Connection, name: bytes, default_timeout: float) -> None:
