@@ -34,7 +34,7 @@ def work(*arguments, **named):
 async def publish(*arguments, **named):
     pass
 
-write_report = schedule = work_on = work
+schedule = work_on = work
 working = False
 parts = range(3)
 """
@@ -42,8 +42,6 @@ parts = range(3)
 PAGE_SETUP = {
     "cmap": "handle = cmap.Handle()",
     "cpg": "handle = cpg.Handle(); handle.join('letters')",
-    "locks": "locks = lck.Handle(); lock = locks.exclusive('parts')",
-    "queues": "messages = msg.Handle(); messages.open('orders', create=True, notify=True).close()",
 }
 """Setup code, by page, for snippets that continue an earlier example."""
 
