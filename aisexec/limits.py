@@ -33,7 +33,11 @@ HELD_EVENTS_MAX: Final = 65_536
 """The maximum number of client events held back until all services have synchronised. More are sent early."""
 
 ADMISSION_VISITS: Final = 4
-"""Client messages are accepted until the send queue holds frames for this many token visits."""
+"""Client messages are accepted until the send queue holds frames for this many token visits.
+
+A longer queue would delay every client's next message. A short one costs no throughput, because it is
+refilled after each visit.
+"""
 
 QUEUE_CRITICAL_PERCENT: Final = 75
 """Clients are throttled when the send queue is this many percent full."""

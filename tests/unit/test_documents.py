@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from aisexec_ipc.errors import CsError
 from tests.harness.pages import PAGES, ROOT
 
 SOURCES: Final = [
@@ -92,16 +93,22 @@ def test_documented_log_messages_exist() -> None:
     assert not [line for line, pattern in patterns.items() if not re.search(pattern, corpus)]
 
 
-def test_documented_limits_exist() -> None:
+@pytest.mark.tier("ci")
+def test_page_of_limits_is_current() -> None:
+    from docs.generate import limits  # imported late because it loads most of the product
+
+    text = limits.PAGE.read_text()
+    assert limits.regenerated(text) == text, "run python -m docs.generate.limits"
+
+
+def test_page_of_limits_names_no_source_constant() -> None:
     page = (ROOT / "docs/reference/limits.md").read_text()
-    names = set(re.findall(r"`(?:[\w.]+\.)?([A-Z][A-Z_\d]{3,})`", page))
-    assert len(names) > 100
-    sources = [
-        path
+    names = set(re.findall(r"\b[A-Z][A-Z\d]*(?:_[A-Z\d]+)+\b", page)) - set(CsError.__members__)
+    defined = {
+        name
         for folder in ("aisexec", "guard", "ipc", "libais", "tools")
         for path in (ROOT / folder).rglob("*.py")
-    ]
-    defined = {
-        name for path in sources for name in re.findall(r"^([A-Z][A-Z_\d]+)\b", path.read_text(), re.M)
+        for name in re.findall(r"^([A-Z][A-Z_\d]+)\b", path.read_text(), re.M)
     }
-    assert sorted(names - defined) == []
+    assert "CLIENTS_MAX" in defined
+    assert names & defined == set()

@@ -24,6 +24,7 @@ REASON_SYNC, REASON_NEW_CONFIG_VERSION = range(2)
 TYPE_ABSENT, TYPE_U64 = 0, 8
 CONFIG_VERSION = b"totem.config_version"
 ITEMS_MAX = 32
+"""The most items that are read from another node's message. Further ones are ignored."""
 RETRY = 0.1
 """Seconds to wait before sending again when the send queue is full."""
 EXIT_CONFIG_VERSION = 0

@@ -1,0 +1,337 @@
+"""The limits of the services that programs use, for docs/reference/limits.md."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Final
+
+from aisexec import limits as daemon
+from aisexec.services.data.ckpt import limits as ckpt
+from aisexec.services.data.evs import limits as evs
+from aisexec.services.data.evt import limits as evt
+from aisexec.services.data.kv import answers, clients, long_requests
+from aisexec.services.data.lck import limits as lck
+from aisexec.services.data.msg import limits as msg
+from aisexec_ipc import jobs, kv
+from aisexec_ipc.layouts import ckpt as ckpt_layout
+from aisexec_ipc.layouts import cpg as cpg_layout
+from aisexec_ipc.layouts import evs as evs_layout
+from aisexec_ipc.layouts import evt as evt_layout
+from aisexec_ipc.layouts import msg_work
+from aisexec_tools.common import lck_job
+from aisexec_tools.gateway import limits as gateway
+from docs.generate.cells import Limit, count, returns, seconds, setting, size
+from libais import limits as library
+
+DISCONNECTED: Final = "The client is disconnected."
+CLOSED: Final = "The connection is closed."
+NO_RESOURCES: Final = returns("NO_RESOURCES")
+TOO_BIG: Final = returns("TOO_BIG")
+TRY_AGAIN: Final = returns("TRY_AGAIN")
+TOO_LARGE: Final = "The call fails with `request is too large`."
+TOO_MANY: Final = "The call fails with `too many requests`."
+TOO_MANY_OPERATIONS: Final = "The call fails with `too many operations`."
+
+
+def c_timers() -> int:
+    """Return the limit of timers, which only the C library defines."""
+    source = (Path(__file__).parents[2] / "libais" / "src" / "tmr.c").read_text("utf-8")
+    (number,) = re.findall(r"^#define TIMERS_MAX (\d+)$", source, re.M)
+    return int(number)
+
+
+GROUPS: Final = (
+    Limit(
+        "Size of a CPG message in Python",
+        size(library.MESSAGE_MAX),
+        "Sending fails, and a received message is dropped.",
+    ),
+    Limit(
+        "Partly received CPG messages of one Python handle",
+        size(library.REASSEMBLY_BYTES_MAX),
+        "The message is dropped, and `NoMemoryError` is raised.",
+    ),
+    Limit("Name of a CPG group", size(cpg_layout.GROUP_NAME_MAX), "Python raises `NameTooLongError`."),
+    Limit("Members of all CPG groups", count(daemon.PROCESSES_MAX), returns("NO_RESOURCES", "Joining")),
+    Limit("Members listed in one CPG event", count(daemon.CLIENT_EVENT_LIST_MAX), "The list is truncated."),
+    Limit("Pending join events in a group", count(daemon.JOIN_EVENTS_MAX), returns("TRY_AGAIN", "Joining")),
+    Limit("CPG iterations per client", count(daemon.ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
+    Limit(
+        "Entries in all CPG iterations",
+        count(daemon.ITERATION_ENTRIES_MAX),
+        "The client with the most entries loses its iterations.",
+    ),
+    Limit("Size of an EVS message", size(evs_layout.MESSAGE_MAX), TOO_BIG),
+    Limit(
+        "EVS groups",
+        f"{evs_layout.GROUPS_PER_MESSAGE_MAX} per message, {count(evs.EVS_GROUPS_PER_CLIENT_MAX)} per client",
+        returns("TOO_MANY_GROUPS"),
+    ),
+    Limit("EVS groups of all clients on a node", count(evs.EVS_GROUPS_TOTAL_MAX), NO_RESOURCES),
+)
+
+EVENTS: Final = (
+    Limit("Size of an event's data", size(evt_layout.EVENT_DATA_MAX), TOO_BIG),
+    Limit(
+        "Patterns of an event",
+        f"{count(evt_layout.PATTERNS_MAX)} patterns or {size(evt_layout.PATTERN_BYTES_MAX)}",
+        TOO_BIG,
+    ),
+    Limit(
+        "Filters of a subscription",
+        f"{count(evt_layout.PATTERNS_MAX)} filters or {size(evt_layout.PATTERN_BYTES_MAX)}",
+        NO_RESOURCES,
+    ),
+    setting("Channels in the cluster", "evt.channels", NO_RESOURCES, count(evt.EVT_CHANNELS_MAX)),
+    setting("Open channels per connection", "evt.opens", NO_RESOURCES),
+    setting(
+        "Retained events in the cluster",
+        "evt.retained_events",
+        returns("NO_RESOURCES", "Publishing with a retention time"),
+        count(evt.EVT_RETAINED_EVENTS_MAX),
+    ),
+    setting(
+        "Size of all retained events",
+        "evt.retained_bytes",
+        returns("NO_RESOURCES", "Publishing with a retention time"),
+        size(evt.EVT_RETAINED_BYTES_MAX),
+    ),
+    setting(
+        "Unread events per subscriber",
+        "evt.queue_events",
+        "The subscriber loses its lowest-priority events, and is notified.",
+    ),
+    setting(
+        "Size of a subscriber's unread events",
+        "evt.queue_bytes",
+        "The subscriber loses its lowest-priority events, and is notified.",
+    ),
+    setting(
+        "Memory for all subscribers on a node",
+        "evt.clients_bytes",
+        "Events are dropped, and subscribing returns `NO_RESOURCES`.",
+    ),
+    Limit(
+        "Deletions that the cluster remembers",
+        f"{count(evt.EVT_TOMBSTONES_MAX)} events, {evt.EVT_CHANNEL_TOMBSTONES_MAX} channels",
+        "Older events and channels may reappear when a partition heals.",
+    ),
+)
+
+CHECKPOINTS: Final = (
+    setting("Checkpoints in the cluster", "ckpt.checkpoints", NO_RESOURCES),
+    setting("Sections in all checkpoints", "ckpt.sections", NO_RESOURCES),
+    setting("Size of all checkpoints", "ckpt.bytes", NO_RESOURCES),
+    setting("Open checkpoints per connection", "ckpt.opens", NO_RESOURCES),
+    Limit("Size of a section", size(ckpt.CKPT_SECTION_BYTES_MAX), NO_RESOURCES),
+    Limit("Size of a section id", size(ckpt_layout.SECTION_ID_MAX), NO_RESOURCES),
+    Limit("Iterations per client", count(ckpt.CKPT_ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
+    Limit(
+        "Unanswered requests per connection",
+        f"{ckpt.CKPT_QUEUE_MAX} requests or {size(ckpt.CKPT_QUEUE_BYTES_MAX)}",
+        DISCONNECTED,
+    ),
+    Limit(
+        "A node's list of checkpoints in a membership change",
+        size(ckpt.CKPT_SYNC_BYTES_MAX),
+        "The node is treated as having no checkpoints.",
+    ),
+    Limit(
+        "Deletions that the cluster remembers",
+        count(ckpt.CKPT_TOMBSTONES_MAX, "checkpoints"),
+        "Older checkpoints may reappear when a partition heals.",
+    ),
+)
+
+LOCKS: Final = (
+    setting("Open lock names in the cluster", "lck.resources", NO_RESOURCES, count(lck.LCK_OPENS_MAX)),
+    setting("Held and requested locks in the cluster", "lck.locks", NO_RESOURCES, count(lck.LCK_LOCKS_MAX)),
+    setting("Open lock names per connection", "lck.opens", NO_RESOURCES),
+    Limit(
+        "Unused lock names that a Python handle keeps open",
+        count(library.IDLE_LOCK_NAMES_MAX),
+        "The least recently used name is closed.",
+    ),
+    Limit("Pending calls per connection", count(lck.LCK_CALLS_MAX), NO_RESOURCES),
+    Limit(
+        "Unsent operations per node",
+        f"{count(lck.LCK_UNSENT_MAX)} operations or {size(lck.LCK_UNSENT_BYTES_MAX)}",
+        TRY_AGAIN,
+    ),
+    Limit(
+        "Locks that deadlock detection examines",
+        count(lck.LCK_CYCLE_STEPS_MAX),
+        "The request waits until its timeout.",
+    ),
+    Limit(
+        "Remembered jobs of `aisctl lock run --no-wait`",
+        f"{count(lck_job.JOBS_MAX)}, for {seconds(jobs.KEPT)} each",
+        "Further jobs may run on several nodes if the clocks differ.",
+    ),
+)
+
+QUEUES: Final = (
+    setting("Size of a message or reply", "msg.message_bytes", TOO_BIG, "the default"),
+    setting("Queues in the cluster", "msg.queues", NO_RESOURCES, count(msg.MSG_QUEUES_MAX)),
+    setting("Queue groups in the cluster", "msg.groups", NO_RESOURCES, count(msg.MSG_GROUPS_MAX)),
+    setting("Queues per group", "msg.queues_per_group", NO_RESOURCES, count(msg.MSG_MEMBERS_MAX)),
+    setting("Open queues per connection", "msg.opens", NO_RESOURCES),
+    setting("Capacity of a queue", "msg.queue_bytes", returns("TOO_BIG", "Creating the queue")),
+    setting(
+        "Capacity for one priority of a queue",
+        "msg.area_bytes",
+        returns("TOO_BIG", "Creating the queue"),
+    ),
+    setting("Messages of one priority in a queue", "msg.messages", returns("QUEUE_FULL", "Sending")),
+    setting("Size of all queued messages", "msg.bytes", returns("NO_RESOURCES", "Sending")),
+    Limit(
+        "Messages per `get_many`",
+        f"{msg.MSG_MANY_MAX} messages or {size(msg.MSG_MANY_BYTES_MAX)}",
+        "The rest stay in the queue. A larger message is returned alone.",
+    ),
+    Limit("Jobs in a work queue", count(msg.MSG_JOBS_MAX), "The queue is full."),
+    Limit("Unacknowledged jobs per worker", count(msg_work.PREFETCH_MAX), "A larger `prefetch` is refused."),
+    Limit("Unacknowledged jobs per work queue", count(msg.MSG_HELD_MAX), "Workers wait for further jobs."),
+    Limit(
+        "Pending calls and tracked groups per connection",
+        f"{count(msg.MSG_CALLS_MAX)} calls, {count(msg.MSG_TRACKS_MAX)} groups",
+        NO_RESOURCES,
+    ),
+    Limit(
+        "Unsent operations per node",
+        f"{count(msg.MSG_UNSENT_MAX)} operations or {size(msg.MSG_UNSENT_BYTES_MAX)}",
+        TRY_AGAIN,
+    ),
+    Limit(
+        "Deletions that the cluster remembers",
+        count(msg.MSG_UNLINKED_MAX, "queues"),
+        "Older queues may reappear when a partition heals.",
+    ),
+    Limit(
+        "Remembered merges and restarts",
+        f"{msg.MSG_MOVED_MAX} merges of queues, {msg.MSG_INCARNATIONS_MAX} restarts per node",
+        "Messages that were already read may be delivered again.",
+    ),
+    Limit(
+        "Remembered messages that a full queue rejected",
+        count(msg.MSG_REFUSED_MAX),
+        "A message that other nodes accepted just before a membership change may be lost.",
+    ),
+)
+
+STORE: Final = (
+    Limit(
+        "Size of the store",
+        f"{count(kv.KEYS_MAX)} keys or {size(kv.STORE_BYTES_MAX)}",
+        "The store is full. Deletions and smaller values still work.",
+    ),
+    Limit("Leases", count(kv.LEASES_MAX), "No further lease is granted."),
+    Limit(
+        "Time to live of a lease",
+        f"{seconds(kv.TTL_MIN)} to {count(kv.TTL_MAX, 's')}",
+        "A shorter time is rounded up, and a longer time is refused.",
+    ),
+    Limit("Size of a key", size(kv.KEY_BYTES_MAX), TOO_LARGE),
+    Limit("Keys and values in a request", size(kv.REQUEST_BYTES_MAX), TOO_LARGE),
+    Limit(
+        "Operations in a transaction",
+        f"{kv.OPERATIONS_MAX} per branch, {count(kv.ITEMS_MAX)} in total, {kv.DEPTH_MAX} levels of nesting",
+        TOO_MANY_OPERATIONS,
+    ),
+    Limit(
+        "Keys that a transaction reads",
+        f"{count(kv.KEYS_PER_CALL_MAX)}. Key-only reads and reads of old revisions count extra.",
+        TOO_MANY_OPERATIONS,
+    ),
+    Limit("Data that a transaction reads", size(answers.ANSWER_BYTES_MAX), TOO_LARGE),
+    Limit(
+        "History",
+        f"{count(kv.HISTORY_EVENTS_MAX)} events or {size(kv.HISTORY_BYTES_MAX)}",
+        "The oldest revisions are compacted.",
+    ),
+    Limit("Watches per node", count(kv.WATCHES_MAX), TOO_MANY),
+    Limit("Unanswered calls per node", f"{count(kv.CALLS_MAX)} calls or {size(kv.CALL_BYTES_MAX)}", TOO_MANY),
+    Limit("Partly received requests per node", count(long_requests.INCOMPLETE_MAX), TOO_MANY),
+    Limit(
+        "Keys in a node's unsent answers",
+        count(clients.HELD_KEYS_MAX),
+        "Reads of long ranges fail with `too many requests`.",
+    ),
+    Limit("Time that a call waits for a paused store", seconds(kv.CALL_TIMEOUT), "The call times out."),
+    Limit("Time that a watch waits for a paused store", seconds(kv.WATCH_TIMEOUT), "The watch ends."),
+    Limit(
+        "Unread events of a Python watch",
+        f"{count(library.KV_WATCH_EVENTS_MAX)} events or {size(library.KV_WATCH_BYTES_MAX)}",
+        "The watch pauses, and later resumes from the history.",
+    ),
+    Limit("Unread answers per client", count(answers.UNSENT_MAX), DISCONNECTED),
+    Limit("Time for which a client reads none of its answers", seconds(answers.UNREAD_TIMEOUT), DISCONNECTED),
+    Limit("Data written since a client's oldest unread answer", size(answers.LAG_BYTES_MAX), DISCONNECTED),
+)
+
+GATEWAY: Final = (
+    Limit(
+        "Connections of admitted clients",
+        count(gateway.CONNECTIONS_MAX),
+        "Further clients get `too many requests`.",
+    ),
+    Limit(
+        "Connections that are not yet admitted",
+        f"{gateway.HANDSHAKES_MAX}, for {seconds(gateway.HANDSHAKE_TIMEOUT)} each",
+        "The oldest connection is closed.",
+    ),
+    Limit("Time to send a JSON request", seconds(gateway.REQUEST_TIMEOUT), CLOSED),
+    Limit("Time between JSON requests", seconds(gateway.IDLE_TIMEOUT), CLOSED),
+    Limit(
+        "Time for which a client reads nothing",
+        seconds(gateway.SEND_TIMEOUT),
+        "The connection is closed, or the gRPC call ends with `UNAVAILABLE`.",
+    ),
+    Limit(
+        "Headers of a request",
+        size(gateway.HEADER_BYTES_MAX),
+        "A JSON request fails with code 3. A gRPC connection is closed.",
+    ),
+    Limit("Size of a JSON body or gRPC message", size(gateway.BODY_BYTES_MAX), TOO_LARGE),
+    Limit("Requests in one JSON body", count(gateway.JSON_REQUESTS_MAX), TOO_MANY),
+    Limit("Open gRPC calls per connection", count(gateway.STREAMS_MAX), "Further calls wait."),
+    Limit("Cancelled gRPC calls per connection", f"{count(gateway.RESETS_MAX)} per second", CLOSED),
+    Limit("Unanswered requests per stream", count(gateway.STREAM_REQUESTS_MAX), TOO_MANY),
+    Limit("Watches per stream", count(gateway.STREAM_WATCHES_MAX), "The new watch is cancelled."),
+    Limit("Unread answers per stream", size(gateway.STREAM_BYTES_MAX), "The stream ends with `UNAVAILABLE`."),
+    Limit(
+        "Unfinished requests and unread answers of all clients",
+        size(gateway.BUFFERED_BYTES_MAX),
+        f"Requests and answers over {size(gateway.SMALL_BYTES)} fail.",
+    ),
+)
+
+LIBRARIES: Final = (
+    Limit(
+        "Duration of a call through `libais.connect()`",
+        seconds(library.CONNECTION_TIMEOUT),
+        "The call raises `TimeoutError`, up to"
+        f" {seconds(library.ANSWER_MARGIN + library.QUORUM_QUERY_TIMEOUT)} later if the daemon hangs.",
+        "`timeout`",
+    ),
+    Limit("Retries while a CPG join or leave is pending", seconds(library.BUSY_RETRY), TRY_AGAIN),
+    Limit("Retries for one part of a CPG message", seconds(library.FRAGMENT_RETRY), TRY_AGAIN, "`retry_for`"),
+    Limit("Timers per C handle", count(c_timers()), NO_RESOURCES),
+    Limit(
+        "Data that the SAM supervisor stores",
+        size(library.SAM_DATA_MAX),
+        "The call raises `InvalidParamError`.",
+    ),
+)
+
+TABLES: Final[dict[str, tuple[Limit, ...]]] = {
+    "groups": GROUPS,
+    "events": EVENTS,
+    "checkpoints": CHECKPOINTS,
+    "locks": LOCKS,
+    "queues": QUEUES,
+    "store": STORE,
+    "gateway": GATEWAY,
+    "libraries": LIBRARIES,
+}

@@ -1,0 +1,331 @@
+"""The limits of the cluster, of the daemon and of the tools, for docs/reference/limits.md."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aisexec import limits as daemon
+from aisexec.config import limits as config
+from aisexec.config import live_logging
+from aisexec.config.amf import alerts as alert_config
+from aisexec.diagnostics import blackbox, log_outputs, recorder
+from aisexec.host import realtime
+from aisexec.journal import limits as journal
+from aisexec.loop import reconfiguring
+from aisexec.services.configuration.distribution import limits as distribution
+from aisexec.services.failover.alerts import limits as alerts
+from aisexec.services.failover.amf import limits as amf
+from aisexec.services.failover.amf.table import admin_state
+from aisexec.services.fencing import messages as fencing
+from aisexec.services.ledger import changes
+from aisexec.totem import limits as totem
+from aisexec.turn import slow_readers
+from aisexec_guard import protocol as guard
+from aisexec_guard import system_log, watches
+from aisexec_ipc import limits as ipc
+from aisexec_ipc.layouts import cmap, sa, votequorum
+from aisexec_tools.aisctl import report
+from aisexec_tools.importing import reading
+from aisexec_tools.importing.keepalived import lines, scripts, statements, translation
+from aisexec_tools.importing.pacemaker_forms import tree
+from aisexec_tools.importing.translation import constraints, settings
+from aisexec_tools.monitoring.exporter import history, metrics, reader, server
+from aisexec_tools.monitoring.top import services, state, timeline
+from aisexec_tools.sim.rehearsal import model as rehearsal
+from docs.generate.cells import Limit, count, returns, seconds, setting, size
+
+DISCONNECTED: Final = "The client is disconnected."
+NO_RESOURCES: Final = returns("NO_RESOURCES")
+REFUSED: Final = "The connection is refused with `EMFILE`."
+REJECTED: Final = "The file is rejected."
+
+CLUSTER: Final = (
+    Limit("Nodes", count(totem.PROCESSOR_COUNT_MAX), "The configuration is rejected."),
+    Limit(
+        "Addresses that a node learns without a nodelist",
+        count(totem.LEARNED_NODES_MAX),
+        "Further nodes cannot join until the daemon restarts.",
+    ),
+    Limit("knet links between two nodes", count(config.LINKS_MAX), "The configuration is rejected."),
+    Limit("Name of a quorum device", size(votequorum.QDEVICE_NAME_SIZE - 1), returns("INVALID_PARAM")),
+    Limit("Extra information of a quorum device", size(votequorum.EXTRA_INFO_MAX), returns("INVALID_PARAM")),
+    Limit(
+        "Changes of votes, timeouts or maintenance that are not yet safely stored",
+        count(changes.CHARTERS_MAX),
+        "A further change does not take effect.",
+    ),
+    Limit(
+        "Durable changes that wait for a hung disk",
+        size(journal.BACKLOG_BYTES_MAX),
+        "The node rewrites its whole journal when the disk recovers.",
+    ),
+    Limit(
+        "Size of a journal file",
+        f"{size(journal.SEGMENT_BYTES_MIN)} to {size(journal.SEGMENT_BYTES_MAX)}",
+        f"A new file is started. All files together take about {journal.SEGMENT_ROOM} times the size of"
+        " the durable state.",
+    ),
+)
+
+CONFIGURATION: Final = (
+    Limit("Size of a configuration file", size(config.FILE_SIZE_MAX), REJECTED),
+    Limit("Length of a line in `corosync.conf`", size(config.LINE_LENGTH_MAX), REJECTED),
+    Limit(
+        "Files that `aisctl config apply` distributes, with their previous versions",
+        f"{size(distribution.PACKED_FILES_BYTES_MAX)} compressed",
+        "The change is refused. Copy the file to all nodes and reload instead.",
+    ),
+    Limit(
+        "Time for all nodes to check an applied file, and again to write it",
+        seconds(distribution.APPLY_TIMEOUT),
+        "The command names the slow nodes. A committed change is still completed.",
+    ),
+    Limit(
+        "Errors, warnings and changed keys that a node reports",
+        f"{distribution.REPORT_LINES_MAX} each",
+        "The rest are only counted.",
+    ),
+    Limit(
+        "Time for all nodes to check their files in a reload",
+        seconds(daemon.RELOAD_CHECK_TIMEOUT),
+        "The reload is cancelled with `TIMEOUT`.",
+    ),
+    Limit(
+        "Time to deliver a reload command",
+        seconds(daemon.RELOAD_CHECK_TIMEOUT),
+        "The call returns `TIMEOUT`. A command that was already sent still takes effect.",
+    ),
+    Limit("Clients that wait for a reload", count(daemon.RELOAD_REQUESTS_MAX), returns("TRY_AGAIN")),
+)
+
+FAILOVER: Final = (
+    Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
+    Limit(
+        "A program's lines in the system log",
+        f"{count(system_log.BURST_LINES)} at once, then {system_log.LINES_PER_SECOND} per second",
+        "Further lines are dropped, and the program is slowed down.",
+    ),
+    Limit("Program output kept for `aisctl status`", size(guard.OUTPUT_MAX), "Only the end is kept."),
+    Limit(
+        "Processes in one monitoring request, including children",
+        count(watches.WATCHED_MAX),
+        "Further processes are not monitored.",
+    ),
+    Limit(
+        "Resources that the watchdog monitors",
+        count(daemon.WATCHED_RESOURCES_MAX),
+        "Further resources are not monitored.",
+    ),
+    Limit(
+        "Node attributes that agents set",
+        f"{count(amf.ATTRIBUTES_MAX)}, of {size(amf.ATTRIBUTE_BYTES_MAX)} each",
+        "The agent's command fails.",
+    ),
+    Limit(
+        "Actions that wait for one OCF resource",
+        count(amf.AGENT_ACTIONS_MAX),
+        "Further notifications are skipped.",
+    ),
+    Limit(
+        "Stored administrative state, such as stopped services",
+        size(admin_state.ADMIN_STATE_BYTES_MAX),
+        "A starting node does not restore the state.",
+    ),
+    Limit(
+        "History of failovers and fencing",
+        f"{amf.HISTORY_MAX} events and {fencing.FENCE_HISTORY_MAX} fence actions",
+        "The oldest entry is dropped.",
+    ),
+    Limit(
+        "Failed fence tests that a node reports",
+        count(fencing.FENCE_FAILURES_MAX),
+        "Further failures are only logged.",
+    ),
+    Limit("Alert recipients in `amf.conf`", count(alert_config.DESTINATIONS_MAX), REJECTED),
+    Limit("Size of the settings of one alert", size(alert_config.ALERT_TEXT_MAX), REJECTED),
+    Limit(
+        "Events that wait for one alert recipient",
+        count(alerts.ALERTS_QUEUED_MAX),
+        "The oldest event is dropped.",
+    ),
+    Limit("Text of an alert", count(alerts.EVENT_TEXT_MAX, "characters"), "The text is truncated."),
+    Limit("Hooks that run on a node at once", count(alerts.HOOKS_RUNNING_MAX), "Further hooks wait."),
+    Limit("Hooks that wait for one service", count(alerts.HOOKS_QUEUED_MAX), "The oldest hook is dropped."),
+)
+
+CLIENTS: Final = (
+    Limit(
+        "Connections",
+        f"{count(ipc.CLIENTS_MAX)} per node, {count(ipc.CLIENTS_PER_PROCESS_MAX)} per process",
+        REFUSED,
+    ),
+    Limit("File descriptors of the daemon", count(realtime.OPEN_FILES_WANTED), REFUSED),
+    Limit(
+        "Unfinished handshakes",
+        f"{ipc.HANDSHAKES_MAX}, for {seconds(ipc.HANDSHAKE_TIMEOUT)} each",
+        "The oldest handshake is dropped.",
+    ),
+    Limit(
+        "Message size that a client asks for when it connects",
+        size(ipc.MESSAGE_SIZE_MAX),
+        "The connection is refused with `EMSGSIZE`.",
+    ),
+    Limit(
+        "Size of one request, with its headers",
+        size(totem.EXECUTIVE_MESSAGE_MAX),
+        "The call returns `INVALID_PARAM`. If the call has no reply, the client is disconnected.",
+    ),
+    Limit("Name of a checkpoint, channel, lock or queue", size(sa.NAME_MAX), returns("INVALID_PARAM")),
+    Limit("Send queue of a node", size(totem.SEND_QUEUE_BYTES), returns("TRY_AGAIN")),
+    Limit(
+        "Unread events on a node",
+        size(slow_readers.BEHIND),
+        "The node slows the ring down, so that its clients can catch up.",
+    ),
+    Limit(
+        "Unread events of one client",
+        size(ipc.UNREAD_MAX),
+        f"The client may send only as much as it reads. Above {size(ipc.UNREAD_FAR)}, sending returns"
+        " `TRY_AGAIN`.",
+    ),
+    Limit(
+        "Backlog of one client",
+        f"{size(ipc.EVENT_QUEUE_BYTES_MAX)} of events, {size(ipc.RESPONSE_QUEUE_BYTES_MAX)} of replies",
+        DISCONNECTED,
+    ),
+    Limit(
+        "Backlog of all clients",
+        size(ipc.QUEUES_TOTAL_BYTES_MAX),
+        "The client with the largest backlog is disconnected.",
+    ),
+    Limit(
+        "Zero-copy buffers of one client",
+        f"{count(ipc.BUFFERS_PER_CLIENT_MAX)} buffers or {size(ipc.BUFFER_BYTES_PER_CLIENT_MAX)}",
+        DISCONNECTED,
+    ),
+    Limit("Zero-copy buffers of all clients", count(ipc.BUFFERS_MAX), DISCONNECTED),
+)
+
+CMAP: Final = (
+    Limit("Length of a key", size(cmap.KEY_MAX), returns("NAME_TOO_LONG")),
+    Limit("Size of a value", size(cmap.VALUE_MAX), returns("INVALID_PARAM")),
+    Limit("Size of the map", size(daemon.MAP_BYTES_MAX), returns("NO_MEMORY", "Adding a key")),
+    Limit(
+        "Keys that clients add below `logging`, `totem`, `quorum` and `nozzle`",
+        count(daemon.MAP_CLIENT_CONFIGURED_MAX),
+        returns("NO_MEMORY", "Adding a key"),
+    ),
+    Limit("`logging` keys that the daemon reads", count(live_logging.KEYS_MAX), "Further keys are ignored."),
+    Limit(
+        "Changes of `totem` keys",
+        f"{reconfiguring.TOTEM_KEYS_MAX} in {seconds(reconfiguring.TOTEM_KEYS_PERIOD)}",
+        "Further changes are delayed.",
+    ),
+    Limit("Iterations per client", count(daemon.CMAP_ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
+    Limit(
+        "Tracks",
+        f"{daemon.CMAP_TRACKS_PER_CLIENT_MAX} per client, {count(daemon.CMAP_TRACKS_MAX)} per node",
+        NO_RESOURCES,
+    ),
+    Limit("Tracks on statistics", count(daemon.STATS_TRACKS_MAX), NO_RESOURCES),
+)
+
+LOGGING: Final = (
+    Limit("Length of a log line", size(log_outputs.LINE_MAX), "The line is truncated."),
+    Limit(
+        "Lines that wait for a log file",
+        count(log_outputs.FILE_QUEUE_MAX),
+        "Further lines are dropped, and the file records the loss.",
+    ),
+    setting("Size of the flight recorder", "logging.blackbox_size", "The oldest records are overwritten."),
+    Limit("Saved flight recordings", count(recorder.DUMPS_MAX), "The oldest recording is deleted."),
+    Limit(
+        "Requested flight recordings",
+        f"{blackbox.REQUEST_BURST} at once, then one in {seconds(blackbox.REQUEST_INTERVAL)}",
+        "Further requests are combined and delayed.",
+    ),
+)
+
+TOOLS: Final = (
+    Limit("Nodes in `aisctl rehearse`", count(rehearsal.NODES_MAX), "The configuration is rejected."),
+    Limit(
+        "Logs in `aisctl report`",
+        f"{size(report.REPORT_LOG_BYTES_MAX)} per file, {count(report.REPORT_JOURNAL_LINES_MAX)} lines"
+        " of the system journal",
+        "Only the end is included.",
+    ),
+    Limit(
+        "Connections that `aisexec-top` and the exporter examine",
+        count(state.CLIENTS_MAX),
+        "The rest are only counted.",
+    ),
+    Limit(
+        "Locks and queues in `aisexec-top` and the exporter",
+        f"{count(services.EXAMINED_MAX)} examined, {services.SHOWN_MAX} shown",
+        "The rest are not shown.",
+    ),
+    Limit("Events that `aisexec-top` keeps", count(timeline.EVENTS_MAX), "The oldest event is dropped."),
+    Limit("Size of the exporter's history", size(history.BYTES_MAX), "The older half is deleted."),
+    Limit("Connections to the exporter", count(server.CONNECTIONS_MAX), "Further connections are closed."),
+    Limit("Statistics that the exporter reads", count(reader.FIGURES_MAX), "Further statistics are omitted."),
+    Limit(
+        "Program names in the labels of metrics",
+        count(metrics.PROGRAMS_MAX),
+        "Further programs are counted together.",
+    ),
+)
+
+IMPORTS: Final = (
+    Limit("Size of the input", size(reading.SIZE_MAX), REJECTED),
+    Limit(
+        "Pacemaker's XML",
+        f"{count(tree.ITEMS_MAX)} elements and attributes, in {tree.DEPTH_MAX} levels",
+        REJECTED,
+    ),
+    Limit(
+        "Output of pcs or crmsh",
+        f"{count(tree.LINES_MAX)} lines, {count(tree.WORDS_MAX)} words, {count(tree.UNKNOWN_MAX)}"
+        " unknown words",
+        REJECTED,
+    ),
+    Limit("One statement of pcs or crmsh", count(tree.STATEMENT_MAX, "characters"), REJECTED),
+    Limit(
+        "Pacemaker's settings",
+        f"{count(settings.SETTINGS_MAX)} per resource or node, {count(settings.READS_MAX)} in total",
+        REJECTED,
+    ),
+    Limit("Resources and pairs of resources in all constraints", count(constraints.PAIRS_MAX), REJECTED),
+    Limit(
+        "keepalived's files",
+        f"{count(lines.INCLUDED_FILES_MAX)} included files, {count(lines.LINES_MAX)} lines,"
+        f" {count(lines.LINE_LENGTH_MAX)} characters per line",
+        REJECTED,
+    ),
+    Limit(
+        "keepalived's configuration",
+        f"{count(statements.STATEMENTS_MAX)} keywords, {count(translation.INSTANCES_MAX)} instances",
+        REJECTED,
+    ),
+    Limit(
+        "Nesting in keepalived's files",
+        f"{statements.BLOCK_DEPTH_MAX} levels of blocks, {lines.EXPANSION_DEPTH_MAX} levels of includes"
+        " and parameters",
+        REJECTED,
+    ),
+    Limit(
+        "A script that keepalived tracks",
+        size(scripts.SCRIPT_SIZE_MAX),
+        "The rest of the script is not examined.",
+    ),
+)
+
+TABLES: Final[dict[str, tuple[Limit, ...]]] = {
+    "cluster": CLUSTER,
+    "configuration": CONFIGURATION,
+    "failover": FAILOVER,
+    "clients": CLIENTS,
+    "cmap": CMAP,
+    "logging": LOGGING,
+    "tools": TOOLS,
+    "imports": IMPORTS,
+}
