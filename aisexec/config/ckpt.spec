@@ -1,8 +1,8 @@
 # Limits and guarantees of the checkpoint service, applied to this node's clients. Use the same values on all
 # nodes.
 [ckpt]
-# When a change is acknowledged: agreed, once its position in the total order is fixed; safe, once all nodes
-# have it.
+# When a change is acknowledged. With agreed, that happens once the order of the change is fixed. With safe,
+# it happens once all nodes have the change.
 guarantee = choice('agreed', 'safe', default='agreed', change=reload)
 # Names of the checkpoints that survive a power failure of all nodes, separated by spaces or commas. `*` and
 # `?` are wildcards. Requires quorum.provider.

@@ -12,7 +12,7 @@
 # The comment above a key is its documentation. A section that holds only __many__ may be repeated.
 # `___many___ = text` makes a section accept any further key.
 
-# Compatibility level of corosync 1.x.
+# Obsolete compatibility level of corosync 1.x.
 compatibility = text(default=None, change=ignored)
 
 # The Totem protocol: transport, encryption and timeouts.
@@ -23,64 +23,67 @@ version = u32(min=2, max=2, change=start)
 cluster_name = text(default=None, change=start)
 # Cluster identifier assigned by pcs. It is only stored in cmap.
 cluster_uuid = text(default=None, change=start)
-# Version number of the configuration. A node with a lower version than the others does not join. 0 disables
+# Version number of the configuration. A node does not join if another node has a higher number. 0 disables
 # the check.
 config_version = u64(default=0, change=reload)
-# Network transport: knet (one or several links), udpu (unicast to each node), udp (multicast or broadcast) or
-# iba (RDMA on InfiniBand or RoCE). rdma is another name for iba. Without a nodelist, the default is udp.
+# Network transport. knet supports several links, udpu uses unicast, and udp uses multicast or broadcast. iba,
+# also called rdma, uses InfiniBand or RoCE. Without a nodelist, the default is udp.
 transport = choice('knet', 'udp', 'udpu', 'iba', 'rdma', default='knet', change=start)
-# Address family for resolving names. Default: ipv4 for transport udp, ipv4-6 for iba, otherwise ipv6-4.
+# Address family for resolving host names. ipv4-6 prefers IPv4, and ipv6-4 prefers IPv6. The default is ipv4
+# with transport udp, ipv4-6 with iba, and otherwise ipv6-4.
 ip_version = choice('ipv4', 'ipv6', 'ipv4-6', 'ipv6-4', default=None, change=start)
 # Identifier of this node in a file without a nodelist. Default: derived from its IPv4 address.
 nodeid = u32(default=None, change=start)
 # Clear the top bit of a nodeid that is derived from an IPv4 address.
 clear_node_high_bit = choice('yes', 'no', default='no', change=start)
-# Encrypt and authenticate cluster traffic. Sets the defaults crypto_cipher aes256 and crypto_hash sha256.
-# Default: on in a file without a node list, otherwise off.
+# Encrypt and authenticate cluster traffic. With on, crypto_cipher defaults to aes256 and crypto_hash to
+# sha256. The default is off, or on in a file without a nodelist.
 secauth = choice('on', 'off', also='false no 0', default=None, change=start, knet=reload)
-# Encryption library. Default: the fastest one installed. The knet values nss and gcrypt also select the
-# default.
+# Encryption library, which may differ between nodes. The default is the fastest installed library, which nss
+# and gcrypt also select. pycryptodome is 30 to 200 times slower than openssl.
 crypto_model = choice('nss', 'openssl', 'gcrypt', 'pycryptodome', default=None, change=start, knet=reload)
-# Cipher: AES-CBC with knet, AES-GCM or ChaCha20-Poly1305 with the other transports; requires crypto_hash.
-# The weaker sober128 is for udp and udpu only, and requires crypto_hash sha1.
+# Cipher that encrypts cluster traffic. A cipher requires crypto_hash. knet supports only AES. The weak
+# sober128 works only with udp and udpu, and requires crypto_hash sha1.
 crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', 'sober128', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
-# HMAC that authenticates traffic. Except with knet, it is used only if crypto_cipher is none or sober128.
+# Hash function that authenticates cluster traffic. knet always uses the hash. The other transports use it
+# only if crypto_cipher is none or sober128.
 crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', default=None, change=start, knet=reload)
-# Cipher of corosync 1.x and 2.x.
+# Obsolete cipher setting of corosync 1.x and 2.x.
 crypto_type = text(default=None, change=ignored)
-# Frame formats that corosync 1.x accepts.
+# Obsolete choice of frame formats in corosync 1.x.
 crypto_accept = text(default=None, change=ignored)
-# Path of the shared key. Default: COROSYNC_TOTEM_AUTHKEY_FILE, otherwise /etc/corosync/authkey, or
-# /etc/ais/authkey if this file is in /etc/ais.
+# Path of the file with the shared key. The default is /etc/corosync/authkey, or /etc/ais/authkey for a
+# configuration in /etc/ais. The environment variable COROSYNC_TOTEM_AUTHKEY_FILE overrides the default.
 keyfile = text(default=None, change=start, knet=reload)
-# The shared key itself, visible to anyone who can read this file. keyfile takes precedence.
+# The shared key itself, which anyone who can read this file can see. It is ignored if keyfile is set.
 key = text(default=None, change=start, knet=reload)
-# How several links are used: passive (the best link), active (all links at once) or rr (round robin).
+# How several links are used. passive uses the working link with the highest knet_link_priority. active uses
+# all links at once, and rr uses each in turn.
 link_mode = choice('passive', 'active', 'rr', default='passive', change=reload, on=knet)
-# DSCP value for the IP headers: a number from 0 to 63, or a name (cs0 to cs7, af11 to af43, ef). With 0, knet
-# requests low delay and the other transports set nothing.
+# DSCP value in the IP headers: a number from 0 to 63, or a name (cs0 to cs7, af11 to af43, ef). With 0, knet
+# requests low delay, and the other transports leave the field unset.
 ip_dscp = dscp(default=0, change=start)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_mode = text(default=None, change=ignored)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_token_expired_timeout = u32(default=None, unit=ms, change=ignored)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_problem_count_timeout = u32(default=None, unit=ms, change=ignored)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_problem_count_threshold = u32(default=None, change=ignored)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_problem_count_mcast_threshold = u32(default=None, change=ignored)
-# Redundant rings of corosync 1.x and 2.x.
+# Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_autorecovery_check_timeout = u32(default=None, unit=ms, change=ignored)
-# Virtual synchrony filter of corosync 1.x (now section quorum).
+# Obsolete setting of corosync 1.x. Use section quorum instead.
 vsftype = text(default=None, change=ignored)
-# Sending threads of corosync 1.x.
+# Obsolete number of sending threads in corosync 1.x.
 threads = u32(default=None, change=ignored)
-# Maximum packet size. Use more than 1500 only if all network devices support it. With transport iba, the
-# default is 1024 and the maximum is 4096.
+# Maximum packet size. With udp and udpu, use more than 1500 only if the network carries larger or fragmented
+# packets. With iba, the default is 1024 and the maximum is 4096.
 netmtu = u32(default=None, unit=bytes, change=start)
-# Token timeout: the token counts as lost after this time. token_coefficient is added per node. 0 selects the
-# default.
+# Time without the token after which the nodes assume a failure. token_coefficient is added for each node
+# beyond two. 0 selects the default.
 token = u32(default=3000, unit=ms, change=live)
 # Log a warning when the token has been missing for this share of the token timeout. 0 disables the warning.
 token_warning = u32(default=75, unit='percent of token', change=live)
@@ -90,45 +93,48 @@ token_coefficient = u32(default=650, unit=ms, change=live)
 token_retransmit = u32(default=None, unit=ms, change=live)
 # Number of token retransmissions before the token counts as lost.
 token_retransmits_before_loss_const = u32(default=4, change=live)
-# Time for which one member holds the token of an idle ring. Default: 0.8 * token_retransmit - 10.
+# Time for which a node keeps the token while no node has anything to send. Default: 0.8 * token_retransmit -
+# 10.
 hold = u32(default=None, unit=ms, change=live)
 # Interval between join messages while a membership is being formed.
 join = u32(default=50, unit=ms, change=live)
-# Upper bound of a random delay before a join message.
+# Longest random delay before a node sends a join message.
 send_join = u32(default=0, unit=ms, change=live)
-# Timeout for agreeing on a new membership. Default: 1.2 * token.
+# Timeout for agreeing on a new membership. It must not be less than join. Default: 1.2 * token.
 consensus = u32(default=None, unit=ms, change=live)
-# Shorter token timeout, of at least 500 ms, for a ring whose members all run aisexec with this value. Such a
-# ring drops a silent node 200 ms later, without waiting for consensus. 0 disables it.
+# A shorter token timeout, of at least 500 ms. It applies only while all members run aisexec with the same
+# value. A silent node is then dropped 200 ms after this timeout, without the wait for consensus. 0 disables
+# it.
 early_token = u32(default=0, unit=ms, change=live)
-# Time for which a node that is cut off keeps its services and locks. With this key, it is not fenced within
-# that time. The lease is at least token + consensus + 1000, which 0 selects.
+# Time for which a disconnected node keeps its services and locks. If this key is set, the node is not fenced
+# during that time. 0 selects the minimum, which is token + consensus + 1000.
 lease = u32(default=0, unit=ms, change=live)
-# Idle time after which the ring probes for other partitions.
+# Time without traffic after which the ring looks for other partitions.
 merge = u32(default=200, unit=ms, change=live)
 # Interval between checks of a network interface that is down.
 downcheck = u32(default=1000, unit=ms, change=live)
-# Number of token rotations without receiving an expected message, after which a new membership is formed.
+# Number of token rotations for which a node may miss a message before a new membership is formed.
 fail_recv_const = u32(default=2500, unit=rotations, change=live)
-# Number of idle token rotations after which the token is held.
-# If it is not set and all nodes run aisexec, the token is held as soon as no node needs it.
+# Number of token rotations without messages after which the token pauses for the time in hold. If the key is
+# unset and all nodes run aisexec, the token pauses as soon as no node needs it.
 seqno_unchanged_const = u32(default=30, unit=rotations, change=live)
 # Number of missed heartbeats after which the token counts as lost. 0 disables heartbeat detection.
 heartbeat_failures_allowed = u32(default=0, change=live)
 # Maximum network delay assumed for heartbeat detection.
 max_network_delay = u32(default=50, unit=ms, change=live)
-# Maximum number of messages that the whole ring sends per token rotation. If neither this key nor
-# max_messages is set, a ring of only aisexec nodes sends more while there is no loss.
+# Maximum number of messages that all nodes together send per token rotation. If this key and max_messages are
+# unset, a ring of aisexec nodes sends more as long as no packet is lost.
 window_size = u32(default=50, unit=messages, change=live)
-# Maximum number of messages that one node sends at once per token visit. In several batches, it may send up
-# to window_size minus this number.
+# Maximum number of messages that a node sends in one batch while it has the token. Its batches together may
+# have up to window_size minus max_messages messages.
 max_messages = u32(default=17, unit=messages, change=live)
-# Number of messages per token visit that are sent after forwarding the token. With 0, all are sent before it.
+# Number of messages that a node may send just after it has passed the token on. With 0, a node sends all its
+# messages before it passes the token on.
 accelerated_window = u32(default=0, unit=messages, change=live)
 # Number of token visits to wait for a missing message before requesting its retransmission.
 miss_count_const = u32(default=5, unit='token visits', change=live)
-# Drop datagrams from addresses that are not in the nodelist. knet and iba always drop them; with knet, the
-# value no only suppresses the log message.
+# Drop packets from addresses that are not in the nodelist. knet and iba always drop them. With knet, the
+# value no suppresses the log message about them.
 block_unlisted_ips = choice('yes', 'no', default='yes', change=live)
 # Do not hold the token while messages are being retransmitted.
 cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
@@ -136,7 +142,8 @@ cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
 knet_pmtud_interval = u32(default=30, unit=s, change=live, on=knet)
 # Fixed MTU. With 0, the MTU is discovered automatically.
 knet_mtu = u32(default=0, unit=bytes, change=live, on=knet)
-# Compression algorithm.
+# Compression algorithm. lz4, lz4hc, lzo2 and zstd need their library (liblz4, liblzo2 or libzstd) on every
+# node.
 knet_compression_model = choice('none', 'zlib', 'lz4', 'lz4hc', 'lzo2', 'lzma', 'bzip2', 'zstd', default='none', change=live, on=knet)
 # Minimum size of a packet that is compressed.
 knet_compression_threshold = u32(default=0, unit=bytes, change=live, on=knet)
@@ -146,33 +153,35 @@ knet_compression_level = i32(default=0, change=live, on=knet)
 # A network interface (udp), or a link (knet).
 [[interface]]
 [[[__many__]]]
-# Link number. Only knet has other links than 0.
+# Number of the link. Only knet supports numbers other than 0.
 linknumber = u8(default=None, change=start)
-# Name of linknumber in corosync 1.x and 2.x.
+# Old name of linknumber, from corosync 1.x and 2.x.
 ringnumber = u8(default=None, change=start)
-# Address of this node or of its network, in a file without a nodelist. There, this key, mcastaddr and
-# mcastport may also stand directly in section totem.
+# Address of this node or of its network, for a file without a nodelist. Such a file may also set bindnetaddr,
+# mcastaddr and mcastport directly in section totem.
 bindnetaddr = text(default=None, change=start)
 # Send to the broadcast address instead of a multicast group.
 broadcast = choice('yes', 'no', default='no', change=start, on=udp)
-# Multicast group. Without it, udp derives one from cluster_name, and iba sends to each node.
+# Multicast address. If it is unset, udp derives an address from cluster_name, and iba sends to each node
+# separately.
 mcastaddr = text(default=None, change=start, on='udp iba')
-# UDP port, or with iba the port of the RDMA connection manager. Transport udp also sends from this port
-# minus 1. Default: 5405.
+# UDP port. The default is 5405 plus the link number. Transport udp also sends from the next lower port. With
+# iba, this is the port of the RDMA connection manager.
 mcastport = u16(default=None, change=start, knet=reload)
 # Time to live of multicast packets.
 ttl = u8(default=1, change=start, on=udp)
-# Priority of the link in link_mode passive.
+# Priority of the link with link_mode passive. Among links of equal priority, the lowest link number is used.
 knet_link_priority = u8(default=1, change=reload, on=knet)
-# Interval between pings.
+# Interval between pings on the link. Set it only together with knet_ping_timeout.
 knet_ping_interval = u32(default=None, unit=ms, change=reload, on=knet)
-# Time without a ping reply after which the link counts as down.
+# Time without a ping reply after which the link counts as down. The default is half the token timeout. Set it
+# only together with knet_ping_interval.
 knet_ping_timeout = u32(default=None, unit=ms, change=reload, on=knet)
 # Number of pings over which the latency is averaged.
 knet_ping_precision = u32(default=2048, change=reload, on=knet)
 # Number of ping replies needed before the link counts as up.
 knet_pong_count = u32(default=2, change=reload, on=knet)
-# IP protocol of the link.
+# IP protocol of the link. sctp is not supported.
 knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
 
 # A node of transport udpu, in a file without a nodelist.
@@ -216,17 +225,19 @@ fail_recv_const = u32(default=None, unit=rotations, change=reload)
 # One node.
 [[node]]
 [[[__many__]]]
-# Identifier of the node. Default: derived from an IPv4 ring0_addr.
+# Identifier of the node. knet requires a nodeid below 65536. With other transports, the default is derived
+# from an IPv4 ring0_addr.
 nodeid = u32(default=None, change=reload)
 # Name of the node. The entry whose name equals the host name is the local node.
 name = text(default=None, change=reload)
-# Options for fencing this node if amf.fence is a fence agent, such as ip=192.0.2.101 or plug=3.
+# The fence agent's options for this node, such as ip=192.0.2.101 or plug=3. They apply to the agent in
+# amf.fence.
 fence = text(default=None, change=reload)
-# Fence levels of this node, instead of amf.fence_levels.
+# The fence devices to try for this node. This key replaces amf.fence_levels.
 fence_levels = text(default=None, change=reload)
 # Votes of the node.
 quorum_votes = u32(default=1, change=live)
-# Address or host name of the node.
+# Address of the node, or a host name that all nodes resolve to the same address.
 ring0_addr = text(default=None, change=reload)
 # Address of the node on link 1.
 ring1_addr = text(default=None, change=reload, on=knet)
@@ -251,7 +262,7 @@ to_stderr = choice('yes', 'no', 'on', 'off', default='yes', change=live)
 to_syslog = choice('yes', 'no', 'on', 'off', default='yes', change=live)
 # Log to the file `logfile`.
 to_logfile = choice('yes', 'no', 'on', 'off', default='no', change=live)
-# Name of to_logfile in corosync 1.0.
+# Old name of to_logfile, from corosync 1.0.
 to_file = choice('yes', 'no', 'on', 'off', default=None, change=live)
 # Path of the log file.
 logfile = text(default=None, change=live)
@@ -261,9 +272,9 @@ logfile_priority = priority(default=info, change=live)
 syslog_facility = choice('auth', 'authpriv', 'cron', 'daemon', 'ftp', 'kern', 'lpr', 'mail', 'news', 'syslog', 'user', 'uucp', 'local0', 'local1', 'local2', 'local3', 'local4', 'local5', 'local6', 'local7', default='daemon', change=live)
 # Lowest priority that is written to the system log.
 syslog_priority = priority(default=info, change=live)
-# Name of syslog_priority in corosync 1.0.
+# Old name of syslog_priority, from corosync 1.0.
 syslog_level = priority(default=None, change=live)
-# Log debug messages. With trace, log the most detailed ones too.
+# Log debug messages. trace adds the most detailed messages.
 debug = choice('on', 'off', 'trace', default='off', change=live)
 # Timestamp on each line: off (none), on (seconds) or hires (milliseconds).
 timestamp = choice('on', 'off', 'hires', default='hires', change=live)
@@ -293,7 +304,7 @@ syslog_facility = choice('auth', 'authpriv', 'cron', 'daemon', 'ftp', 'kern', 'l
 syslog_priority = priority(default=None, change=live)
 syslog_level = priority(default=None, change=live)
 debug = choice('on', 'off', 'trace', default=None, change=live)
-# Trace classes of corosync 1.x.
+# Obsolete trace classes of corosync 1.x.
 tags = text(default=None, change=ignored)
 
 # Logging settings for another daemon, or for this one (name: corosync).
@@ -324,25 +335,27 @@ ___many___ = text
 [quorum]
 # Quorum algorithm. Without this key the cluster has no quorum service.
 provider = choice('corosync_votequorum', default=None, change=start)
-# Total votes of the cluster. Overrides the sum of the votes in the nodelist. Required without a nodelist.
+# Total votes of the cluster. The default is the sum of the votes in the nodelist. Without a nodelist, the key
+# is required.
 expected_votes = u32(default=None, unit=votes, change=live)
-# Votes of this node when there is no nodelist. Only 1 is accepted there.
+# Votes of this node in a file without a nodelist. The value must be 1.
 votes = u32(default=None, unit=votes, change=live)
-# Keep quorum with one of two nodes. Enables wait_for_all by default.
+# With 1, a node of a two-node cluster keeps quorum alone. This also turns on wait_for_all by default.
 two_node = u8(default=0, change=live)
-# After a start, become quorate only once all nodes have been seen. Default: the value of two_node.
+# With 1, a starting cluster has no quorum until all nodes have been seen. The default is the value of
+# two_node.
 wait_for_all = u8(default=None, change=start)
-# Recalculate the expected votes while nodes are lost one by one.
+# With 1, the expected votes are lowered as nodes fail one by one, so that the remaining nodes keep quorum.
 last_man_standing = u8(default=0, change=start)
-# Time after which last_man_standing recalculates.
+# Time between the loss of a node and the lowering of the expected votes by last_man_standing.
 last_man_standing_window = u32(default=10000, unit=ms, change=start)
-# In an even split, the half that contains the tie breaker node stays quorate.
+# With 1, the half that contains auto_tie_breaker_node keeps quorum in an even split.
 auto_tie_breaker = u8(default=0, change=start)
-# The tie breaker: lowest, highest or a list of nodeids.
+# The node that decides an even split: lowest or highest (node id), or a list of node ids.
 auto_tie_breaker_node = text(default=None, change=start)
-# Lower the expected votes when nodes leave cleanly.
+# With 1, the expected votes are lowered when a node leaves cleanly.
 allow_downscale = u8(default=0, change=start)
-# Persist the highest expected votes ever seen, and never expect fewer.
+# With 1, the node stores the highest expected votes that it has seen, and never expects fewer.
 expected_votes_tracking = u8(default=0, change=start)
 # Time to wait for a leaving node.
 leaving_timeout = u32(default=None, unit=ms, change=ignored)
@@ -353,11 +366,11 @@ leaving_timeout = u32(default=None, unit=ms, change=ignored)
 model = text(default=None, change=live)
 # Time without a vote after which the device counts as lost.
 timeout = u32(default=10000, unit=ms, change=live)
-# Replaces timeout during a membership change.
+# Timeout of the device during a membership change.
 sync_timeout = u32(default=30000, unit=ms, change=live)
 # Votes of the device.
 votes = u32(default=None, unit=votes, change=live)
-# The device's vote alone makes a partition quorate.
+# With 1, the device's vote alone gives a partition quorum.
 master_wins = u8(default=0, change=start)
 ___many___ = text
 # Options of the device's model.
@@ -366,15 +379,16 @@ ___many___ = text
 
 # Scheduling, IPC and state directory of the daemon.
 [system]
-# IPC mechanism. Only shared memory is supported.
+# How clients communicate with the daemon. Only shared memory is supported.
 qb_ipc_type = choice('native', 'shm', 'socket', default='native', change=start)
 # Kind of semaphore for IPC. With sysv, only aisexec's own client libraries can connect.
 ipc_semaphores = choice('posix', 'sysv', default='posix', change=start)
 # Use real-time round-robin scheduling at the highest priority.
 sched_rr = choice('yes', 'no', default='yes', change=start)
-# Nice value, or max or min, when sched_rr is no.
+# The daemon's nice value, or max or min. It applies only if sched_rr is no.
 priority = nice(default=None, change=start)
-# Move the daemon to the root cgroup. With auto, it moves only if real-time scheduling is refused.
+# Move the daemon to the root cgroup. With auto, the daemon moves only if the kernel refuses real-time
+# scheduling.
 move_to_root_cgroup = choice('yes', 'no', 'auto', default='auto', change=start)
 # Continue with small socket buffers if the kernel refuses larger ones.
 allow_knet_handle_fallback = choice('yes', 'no', default='no', change=start, on=knet)
@@ -384,24 +398,24 @@ state_dir = text(default='/var/lib/corosync', change=start)
 
 # The watchdog and the resources that it monitors.
 [resources]
-# Watchdog device, such as /dev/watchdog; off or empty disables it. The watchdog resets the machine if the
-# daemon hangs for watchdog_timeout, or if a monitored resource fails.
+# Watchdog device, such as /dev/watchdog. The watchdog resets the machine if the daemon hangs for
+# watchdog_timeout, or if a monitored resource fails. The value off, or no value, disables the watchdog.
 watchdog_device = text(default=None, change=start)
-# Watchdog timeout, from 2 to 120.
+# Time after which the watchdog resets a hung node, from 2 to 120 seconds.
 watchdog_timeout = u32(default=6, unit=s, change=live)
 # The subsections memory_used (percent) and load_15min are monitored if they have the key max. The key
 # recovery sets the action when max is exceeded: none, watchdog, reboot or shutdown.
 [[system]]
 ___many___ = text
 [[[__many__]]]
-# Polling interval.
+# Interval between checks of a monitored system resource.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 # Processes that use SAM.
 [[process]]
 ___many___ = text
 [[[__many__]]]
-# Polling interval.
+# Interval between checks of a monitored process.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 
@@ -419,9 +433,9 @@ macaddr = text(default=None, change=ignored)
 # Users and groups that may connect in addition to root.
 [uidgid]
 [[__many__]]
-# User name or number.
+# Name or id of a user who may connect.
 uid = texts(default=None, change=reload)
-# Group name or number.
+# Name or id of a group whose members may connect.
 gid = texts(default=None, change=reload)
 
 # Load generator.

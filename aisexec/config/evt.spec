@@ -5,9 +5,9 @@
 channels = u32(min=1, max=65536, default=4096, change=reload)
 # Maximum number of channels that one connection may have open.
 opens = u32(min=1, default=1024, change=reload)
-# Maximum number of retained events in the cluster. At the limit, publishing another one fails.
+# Maximum number of retained events in the cluster.
 retained_events = u32(max=262144, default=16384, change=reload)
-# Maximum total size of retained events. At the limit, publishing another one fails.
+# Maximum size of all retained events together.
 retained_bytes = u32(max=1073741824, default=67108864, unit=bytes, change=reload)
 # Maximum number of events queued for one client. Beyond it, the lowest-priority events are dropped.
 queue_events = u32(min=1, default=16384, change=reload)

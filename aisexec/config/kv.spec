@@ -1,7 +1,7 @@
 # The key-value store and its etcd gateway. aisexec-gateway reads its keys when it starts.
 [kv]
-# A key of the store, such as Patroni's leader key. On two servers, the node whose name is the value of this
-# key wins the fence race.
+# A key in the store whose value is a node name, such as Patroni's leader key. When two servers lose contact,
+# the named node fences the other one first.
 leader_key = text(default='', change=reload)
 # URLs on which aisexec-gateway listens, separated by spaces or commas, such as http://127.0.0.1:2379 or
 # https://0.0.0.0:2379. http is allowed only on loopback. Without a URL, the gateway is off.

@@ -1,10 +1,13 @@
 # Restricted permissions. Each key lists users, and groups as @NAME, separated by spaces or commas.
 [rights]
-# May view the cluster: nodes, votes, settings, services and lock holders.
+# Users who may view nodes, votes, settings, services and lock holders. This is enough for aisctl status,
+# aisexec-top and the exporter.
 look = text(default='', change=reload)
-# May use locks.
+# Users who may take locks, as aisctl lock run does.
 lock = text(default='', change=reload)
-# May run administrative commands on services, such as move, lock and restart, and may view the cluster.
+# Users who may run administrative commands, such as aisctl service move and aisctl node confirm-off. This
+# permission includes look.
 order = text(default='', change=reload)
-# May use the key-value store, directly or through the gateway on loopback. Name the gateway's own user, too.
+# Users who may read and write the key-value store, directly or through the etcd gateway on loopback. List the
+# gateway's own user, too.
 store = text(default='', change=reload)
