@@ -1,4 +1,4 @@
-"""Tests aisexec in mixed clusters with corosync, and prints the results for docs/reference/software.md.
+"""Tests aisexec in mixed clusters with corosync, and prints a table of the results.
 
     python -m tests.drop_in.neighbours
 
