@@ -218,7 +218,6 @@ def test_grpc_call_whose_window_stays_closed_is_ended(node, tmp_path):
 
 
 def test_manual_names_every_limit():
-    named = set(
-        re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / "docs/operating/etcd-gateway.md").read_text(), re.M)
-    )
-    assert named == {name for name in vars(limits) if name.endswith(("_MAX", "_TIMEOUT"))}
+    """The table in docs/reference/limits.md is generated, so the generator must use each limit."""
+    used = set(re.findall(r"\bgateway\.([A-Z_]+)", (ROOT / "docs/generate/data_limits.py").read_text()))
+    assert {name for name in vars(limits) if name.endswith(("_MAX", "_TIMEOUT"))} - used == set()

@@ -1,4 +1,4 @@
-"""The limits of the gateway. docs/operating/etcd-gateway.md lists them."""
+"""The limits of the gateway. docs/reference/limits.md lists them."""
 
 from typing import Final
 
