@@ -15,6 +15,7 @@ import pytest
 
 from aisexec.net.base import LinkChange
 from aisexec.net.settings import NetworkSettings
+from tests.harness.wait import wait_until
 from tests.unit.net.support import Node, frame
 
 CLONE_NEWNET = 0x40000000
@@ -33,8 +34,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _serial = itertools.count()
 
 
-def ip(*arguments: str) -> None:
-    subprocess.run(["ip", *arguments], check=True, capture_output=True, timeout=20)
+def ip(*arguments: str) -> str:
+    return subprocess.run(["ip", *arguments], check=True, capture_output=True, text=True, timeout=20).stdout
 
 
 class Lab:
@@ -59,14 +60,27 @@ class Lab:
             self.address(nodeid, "add")
             for six in (f"fd97::{nodeid}/64", f"fe80::{nodeid}/64"):
                 ip("-n", name, "address", "add", six, "dev", "ntv", "nodad")
+        self.bring_up("ntv")
+
+    def bring_up(self, device: str) -> None:
+        """Set both ends of a veth pair up, and wait until both can send.
+
+        The kernel activates an end's queue in the background, some time after the carrier comes on, and
+        reports `state UP` only then. Until that moment it drops packets without an error.
+        """
         for name in self.names.values():
-            ip("-n", name, "link", "set", "ntv", "up")
+            ip("-n", name, "link", "set", device, "up")
+        wait_until(
+            lambda: all("state UP" in ip("-n", name, "link", "show", device) for name in self.names.values()),
+            20,
+            f"{device} is up on both nodes",
+        )
 
     def unplug(self) -> None:
         ip("-n", self.names[1], "link", "delete", "ntv")
 
-    def link(self, nodeid: int, state: str) -> None:
-        ip("-n", self.names[nodeid], "link", "set", "ntv", state)
+    def set_down(self, nodeid: int) -> None:
+        ip("-n", self.names[nodeid], "link", "set", "ntv", "down")
 
     def address(self, nodeid: int, verb: str) -> None:
         ip("-n", self.names[nodeid], "address", verb, f"10.197.0.{nodeid}/24", "dev", "ntv")
@@ -188,14 +202,14 @@ def test_own_broadcasts_are_filtered(lab: Lab) -> None:
 
 def test_interface_down_is_reported_once_and_recovers(lab: Lab) -> None:
     one, two = lab.start(UDP, four)
-    lab.link(1, "down")
+    lab.set_down(1)
     assert lab.check(1) == LinkChange.DOWN
     assert lab.check(1) == LinkChange.NONE
     one.transport.broadcast([frame(MCAST)])
     assert one.transport.stats.send_errors == 1
     assert "10.197.0.1" in one.warnings[-1]
     one.transport.stats.send_errors = 0
-    lab.link(1, "up")
+    lab.bring_up("ntv")
     assert lab.check(1) == LinkChange.UP
     assert lab.check(1) == LinkChange.NONE
     exchange(one, two)
@@ -229,11 +243,11 @@ def test_replaced_interface_recovers(
 
 
 def test_start_with_interface_down_recovers(lab: Lab) -> None:
-    lab.link(1, "down")
+    lab.set_down(1)
     one, two = lab.start(UDP, four)
     assert any("ntv is down" in text for text in one.warnings)
     assert lab.check(1) == LinkChange.NONE
-    lab.link(1, "up")
+    lab.bring_up("ntv")
     assert lab.check(1) == LinkChange.UP
     exchange(one, two)
 
@@ -311,7 +325,7 @@ def test_group_is_received_only_on_own_interface(lab: Lab) -> None:
     ip("-n", lab.names[1], "link", "add", "nto", "type", "veth", "peer", "name", "nto", "netns", lab.names[2])
     for nodeid, name in lab.names.items():
         ip("-n", name, "address", "add", f"10.198.0.{nodeid}/24", "dev", "nto")
-        ip("-n", name, "link", "set", "nto", "up")
+    lab.bring_up("nto")
     one, two = lab.start(UDP, four)
     # A second cluster uses the same group and port on another link of the same machines.
     other_settings = replace(UDP, nodeid=2, local_address="10.198.0.2", members={2: "10.198.0.2"})
