@@ -4,6 +4,7 @@
 # make test-all    every test that needs no virtual machine, also with Pacemaker and the packages (root)
 # make test-vm     DRBD, GFS2, watchdogs, RDMA and power cuts in virtual machines (root; many minutes)
 # make lint        ruff and mypy --strict
+# make docs        build the manual as a site in build/docs
 # make coverage    line coverage, also as HTML in build/coverage/html
 # make sim         ten thousand simulated clusters, and large rings (minutes)
 # make fuzz        run atheris on every decoder of external input (a minute each)
@@ -33,8 +34,8 @@ library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo quick test test-all test-vm lint coverage sim fuzz bench libais examples install uninstall deb rpm \
-	wheels clean
+.PHONY: demo quick test test-all test-vm lint docs coverage sim fuzz bench libais examples install uninstall deb \
+	rpm wheels clean
 
 # The demo runs an unoptimised copy in build/demo, which is ready much sooner than the checkout's own modules.
 # It uses the bytecode that came with Python, and does not compile its own below build/pycache.
@@ -128,6 +129,12 @@ lint: bootstrap-lint $(VENV)/.stamp
 	$(bin)/ruff check .
 	$(bin)/mypy
 
+# A warning, such as one about a broken link, fails the build. Every page is read again, because Sphinx
+# would not check the links of an unchanged page.
+docs: bootstrap-docs $(VENV)/.stamp $(VENV)/.docs
+	$(bin)/python -m sphinx --quiet --fail-on-warning --fresh-env --doctree-dir build/doctrees docs build/docs
+	@echo "Open build/docs/index.html in a browser."
+
 # Example: make install PREFIX=/usr DESTDIR=/tmp/image; see tools/install.
 PREFIX ?= /usr/local
 
@@ -160,8 +167,9 @@ wheels: bootstrap-lint
 	@tools/wheel
 	@ls dist/*.whl
 
-.PHONY: bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm bootstrap-vm
-bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm bootstrap-vm: bootstrap-%:
+bootstraps = $(addprefix bootstrap-,demo test lint docs drop-in deb rpm vm)
+.PHONY: $(bootstraps)
+$(bootstraps): bootstrap-%:
 	@PYTHON=$(PYTHON) tools/bootstrap $*
 
 # pip starts faster with the bytecode that was installed beside it. The libraries get theirs when imported.
@@ -175,6 +183,15 @@ $(VENV)/.libraries: setup.cfg pyproject.toml | bootstrap-lint
 	@[ -x $(bin)/python ] || { echo "creating $(VENV)"; PYTHONPYCACHEPREFIX= $(PYTHON) -m venv $(VENV); }
 	@echo "installing libraries into $(VENV)"
 	@$(bin)/python -c '$(requirements)' >$@.txt
+	@$(pip_install) --requirement $@.txt
+	@touch $@
+
+docs_requirements = import configparser; setup = configparser.ConfigParser(); setup.read("setup.cfg"); \
+	print(setup["options.extras_require"]["docs"])
+
+$(VENV)/.docs: $(VENV)/.libraries
+	@echo "installing Sphinx into $(VENV)"
+	@$(bin)/python -c '$(docs_requirements)' >$@.txt
 	@$(pip_install) --requirement $@.txt
 	@touch $@
 

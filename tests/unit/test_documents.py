@@ -8,6 +8,7 @@ from typing import Final
 import pytest
 
 from aisexec_ipc.errors import CsError
+from docs.generate import commands
 from tests.harness.pages import PAGES, ROOT
 
 SOURCES: Final = [
@@ -49,10 +50,28 @@ def test_links_and_named_files_exist(page: Path) -> None:
     assert not wrong
 
 
-def test_readme_links_to_every_user_page() -> None:
-    links = set(LINK.findall((ROOT / "README.md").read_text()))
-    pages = {page for page in PAGES if page.parent.name in ("operating", "programming")}
-    assert {str(page.relative_to(ROOT)) for page in pages} - links == set()
+def test_index_links_to_every_page() -> None:
+    index = ROOT / "docs" / "index.md"
+    linked = {(index.parent / link).resolve() for link in LINK.findall(index.read_text())}
+    assert set(PAGES) - linked == {index, ROOT / "README.md"}
+
+
+def test_guides_stay_short() -> None:
+    guides = [page for page in PAGES if page.parent.name in ("operating", "programming")]
+    assert sum(len(page.read_text().split()) for page in guides) <= 50_000
+
+
+def test_only_the_upgrade_page_names_releases() -> None:
+    releases = "|".join(map(re.escape, re.findall(r"^## (\S+) ", (ROOT / "CHANGES.md").read_text(), re.M)))
+    # A version of other software follows that software's name.
+    release = re.compile(rf"(?<![\w.])(?<!corosync )(?<!OpenAIS )({releases})(?!\.?\d)")
+    pages = [*PAGES, *(ROOT / "docs" / "man").iterdir()]
+    assert {page.name for page in pages if release.search(page.read_text())} == {"upgrading.md"}
+
+
+def test_page_of_commands_is_current() -> None:
+    text = commands.PAGE.read_text()
+    assert commands.updated(text) == text, "run python -m docs.generate.commands"
 
 
 def test_pages_cited_in_sources_exist() -> None:

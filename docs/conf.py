@@ -1,0 +1,92 @@
+"""Sphinx configuration. `make docs` builds the site in build/docs."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+from docutils import nodes
+from sphinx.application import Sphinx
+from sphinx.parsers import Parser
+
+from aisexec.version import VERSION
+
+project = "aisexec"
+release = VERSION
+
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinxcontrib.mermaid"]
+source_suffix = {".md": "markdown", ".5": "man", ".8": "man"}
+
+# Headings get the anchors that GitHub gives them, so that the same links work in both places.
+myst_heading_anchors = 4
+myst_fence_as_directive = ["mermaid"]
+# Quotes and dashes in option names and messages must stay as they are typed.
+smartquotes = False
+highlight_language = "text"
+default_role = "code"
+
+BUILT_IN_BASES = "object, tuple, int, str, Enum, BaseException, OSError, Generic, Mapping, MutableMapping"
+autodoc_member_order = "bysource"
+autodoc_default_options = {"members": True, "undoc-members": True, "inherited-members": BUILT_IN_BASES}
+autodoc_preserve_defaults = True
+toc_object_entries_show_parents = "hide"
+# Several modules have a class of the same name, so the link in a signature can be ambiguous.
+suppress_warnings = ["ref.python"]
+
+html_theme = "furo"
+html_title = f"aisexec {VERSION}"
+html_static_path = ["static"]
+html_css_files = ["manual.css"]
+html_show_copyright = False
+html_copy_source = False
+
+
+class ManualPage(Parser):
+    """Renders a page of docs/man with mandoc."""
+
+    supported = ("man",)
+
+    def parse(self, inputstring: str, document: nodes.document) -> None:
+        path = Path(document["source"])
+        command = ["mandoc", "-T", "html", "-O", "fragment"]
+        html = subprocess.run(command, input=inputstring, capture_output=True, text=True, check=True).stdout
+        # mandoc puts a break before each indented line of an example, which would leave blank lines.
+        html = re.sub(r"(?s)<pre>.*?</pre>", lambda block: block[0].replace("\n<br/>\n", "\n"), html)
+        title = nodes.title(text=f"{path.stem}({path.suffix[1:]})")
+        document += nodes.section("", title, nodes.raw("", html, format="html"), ids=[path.stem])
+
+
+def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
+    """Derive the sidebar from the lists in index.md, so that the index stays plain Markdown."""
+    if name == "reference/commands":
+        source[0] += "\n```{toctree}\n:hidden:\n:glob:\n\n/man/*\n```\n"
+    if name != "index":
+        return
+    trees = []
+    for caption, text in re.findall(r"^#{2,3} (.*)\n((?:(?!#).*\n)*)", source[0], re.M):
+        if links := re.findall(r"^\* \[(.*?)\]\((\S+)\.md\)", text, re.M):
+            entries = "".join(f"{title} <{page}>\n" for title, page in links)
+            trees.append(f"```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{entries}```\n\n")
+    # A toctree below a section would nest the pages under that section's heading.
+    source[0] = source[0].replace("\n## ", f"\n{''.join(trees)}## ", 1)
+
+
+def mark_examples(app: Sphinx, what: str, name: str, obj: object, options: object, lines: list[str]) -> None:
+    """Turn each indented block of a docstring into a literal block, as Markdown would."""
+    marked: list[str] = []
+    is_in_block = False
+    for line in lines:
+        if line.startswith("    ") and not is_in_block and marked and not marked[-1]:
+            marked += ["::", ""]
+            is_in_block = True
+        elif line and not line.startswith(" "):
+            is_in_block = False
+        marked.append(line)
+    lines[:] = marked
+
+
+def setup(app: Sphinx) -> None:
+    app.add_source_parser(ManualPage)
+    app.connect("source-read", add_navigation)
+    app.connect("autodoc-process-docstring", mark_examples)
