@@ -106,8 +106,7 @@ def remove(name: str) -> int:
             if (old := loaded[AMF_CONF]) is not None and (new := without_node(old, name)) != old:
                 texts[AMF_CONF] = new
         question = (
-            f"The cluster will neither wait for {name} nor fence it. If {name} is only cut off, services"
-            " can run"
+            f"If {name} is only cut off, the cluster may no longer be able to fence it, and services can run"
             f" twice and lose data. Is {name} stopped, and should it be removed?"
         )
         document, text = confirm_and_apply(files, Proposal(state, texts, allows_missing=True), question)
