@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from aisexec.config.explain import check_report, explain, protection_report, store_report, takeover_report
+from aisexec.config.explain import check_report, explain, failure_report
 from aisexec.config.failover_report import failover_report
 from aisexec.config.load import Loaded, load
 from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
@@ -30,10 +30,8 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         if starts:
             _log_refusal(loaded, machine)
         elif config is not None:
-            print(takeover_report(loaded, config), end="")
-            print(store_report(loaded, config), end="")
+            print(failure_report(loaded, config), end="")
             if config.amf.groups:
-                print(protection_report(loaded, config), end="")
                 print("To simulate failures with this configuration, run aisctl rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:

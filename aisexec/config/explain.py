@@ -43,8 +43,13 @@ def files_in_use(loaded: Loaded) -> str:
     return f"Using {' and '.join(files)}; the default key file is {key_path(loaded.path)}"
 
 
+def failure_report(loaded: Loaded, config: Effective) -> str:
+    """Return the lines of `aisctl config check` and `aisexec -t` about the loss of a node."""
+    return takeover_report(loaded, config) + store_report(loaded, config) + protection_report(loaded, config)
+
+
 def takeover_report(loaded: Loaded, config: Effective) -> str:
-    """Return the lines of `aisexec -t` about quorum settings that restrict a takeover, if there are any."""
+    """Return the lines about quorum settings that restrict a takeover, if there are any."""
     quorum = config.quorum
     if not quorum.provider or len(config.nodes) == 1:
         return ""
@@ -67,7 +72,7 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
 
 
 def protection_report(loaded: Loaded, config: Effective) -> str:
-    """Return the lines of `aisexec -t` about the services that only the lease protects, if there are any."""
+    """Return the lines about the services that only the lease protects, if there are any."""
     lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf)]
     if lines:
         lines.append("To protect services, require a fence device or set self_fence in section amf")
@@ -75,7 +80,7 @@ def protection_report(loaded: Loaded, config: Effective) -> str:
 
 
 def store_report(loaded: Loaded, config: Effective) -> str:
-    """Return the lines of `aisexec -t` about the pause of the key-value store, if that is configured."""
+    """Return the lines about the pause of the key-value store, if that is configured."""
     section, quorum = loaded.values.one("kv"), config.quorum
     is_configured = section.value("listen") or section.value("leader_key")
     if not is_configured or not quorum.provider or len(config.nodes) < 2:

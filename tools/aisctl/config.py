@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import click
 
+from aisexec.checking import read_configuration
+from aisexec.config.explain import failure_report
 from aisexec.config.limits import FILE_SIZE_MAX
 from aisexec.config.load import as_text, file_paths
 from aisexec.config.paths import config_path
@@ -62,6 +64,15 @@ def _propose(state: State, paths: Sequence[str], allow_missing: bool) -> Proposa
     return Proposal(state, *read_files(paths or installed), allow_missing)
 
 
+def _report_valid(
+    document: Mapping[str, object], text: str, main_file: str, texts: Mapping[str, str | None]
+) -> None:
+    """Print the result of a successful check, followed by what the configuration means for a lost node."""
+    loaded, _, config = read_configuration(main_file, replaced=texts)
+    notes = failure_report(loaded, config).splitlines() if config else []
+    output.result({**document, "notes": notes}, "\n".join([text, *notes]))
+
+
 @click.command()
 @click.argument("paths", metavar="[FILE]...", nargs=-1, type=FILE)
 @allow_missing_option
@@ -73,7 +84,8 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
     Without FILE, this checks the installed files of this node. If the other nodes cannot be asked, for
     example because the daemon is not running, it says so and checks on this node only.
 
-    `config diff` and `config apply` run the same checks.
+    `config diff` and `config apply` run the same checks. This command also names the services that no fence
+    device or watchdog protects, and the settings that restrict a takeover.
     """
     main_file, obstacle = config_path(), ""
     try:
@@ -85,14 +97,16 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
                 outcome = checked(files, proposal)
                 text = f"Valid on {', '.join(one.node for one in outcome.nodes)}."
                 text += f" Down and not checked: {', '.join(outcome.absent)}." if outcome.absent else ""
-                output.result(proposal.document(outcome), text)
+                _report_valid(proposal.document(outcome), text, main_file, proposal.texts)
                 return output.OK
     except errors.CsException as error:
         is_forbidden = isinstance(error, errors.AccessError)
         obstacle = "Only root can ask the other nodes." if is_forbidden else "The daemon does not answer."
     if not local:
         output.warn(f"Checking on this node only. {obstacle}")
-    output.result(checked_here(main_file, *read_files(paths), allow_missing), "Valid on this node.")
+    texts, sources = read_files(paths)
+    document = checked_here(main_file, texts, sources, allow_missing)
+    _report_valid(document, "Valid on this node.", main_file, texts)
     return output.OK
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "status": ("status:status", "Show the health of the cluster, its nodes and its services."),
     "init": ("init:init", "Write corosync.conf and a key for a new cluster."),
-    "config": ("", "Check, apply, roll back and import the services' configuration."),
+    "config": ("", "Check, apply, roll back and import the configuration."),
     "config check": ("config:check", "Check a configuration file."),
     "config diff": ("config:diff", "Show what a file would change."),
     "config apply": ("config:apply", "Install a file on all nodes."),

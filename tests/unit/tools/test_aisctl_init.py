@@ -105,6 +105,24 @@ def test_check_without_a_daemon_says_so_and_a_missing_program_is_an_error(folder
     assert main(["config", "check", str(draft), "--allow-missing"]) == 0
 
 
+@pytest.mark.parametrize("options", [[], ["--local"]], ids=["cluster", "local"])
+def test_check_names_unprotected_services(folder, capsys, monkeypatch, options):
+    main(["init", *NODES, "beta=127.0.0.2"])
+    state = SimpleNamespace(path=str(folder / "corosync.conf"), obstacle="", base=0, files={"amf.conf": ""})
+    valid = Outcome(Result.VALID, nodes=(NodeReport("alpha", (), (), ()),))
+    daemon = SimpleNamespace(state=lambda: state, change=lambda request: valid)
+    monkeypatch.setattr(config, "Files", lambda retry_for=0.0: nullcontext(daemon))
+    draft = folder / "draft"
+    draft.write_text("service web {\n run = /bin/sleep 9\n}\n")
+    capsys.readouterr()
+    assert main(["config", "check", str(draft), *options]) == 0
+    result, *notes = capsys.readouterr().out.splitlines()
+    assert result.startswith("Valid on")
+    assert "Unprotected: web (on alpha, beta) may run twice if its node freezes" in notes
+    assert main(["config", "check", str(draft), "--json", *options]) == 0
+    assert json.loads(capsys.readouterr().out)["notes"] == notes
+
+
 def test_check_on_a_running_cluster_compares_parameters_with_the_metadata(folder, capsys, monkeypatch):
     main(["init", *NODES])
     state = SimpleNamespace(path=str(folder / "corosync.conf"), obstacle="", base=0, files={"amf.conf": ""})
