@@ -88,7 +88,7 @@ class Handle(ServiceHandle[Never]):
     def health(self, *, services: bool = True) -> ClusterHealth:
         """Return the health of the cluster, its nodes and, if wanted, its services, as this node sees it.
 
-        Raises InvalidParamError if the daemon is older than release 1.4.0, and TryAgainError if the
+        Raises InvalidParamError if the daemon is too old for this call, and TryAgainError if the
         membership or the configuration keeps changing during the call.
         """
         from aisexec_ipc.health import read_pages  # imported late, because it slows down other commands

@@ -30,6 +30,7 @@ class Mapping(Closing, MutableMapping[Name, bytes]):
             state["position"] = b"42"
 
     Guarantees:
+
     - An assignment or deletion that has returned survives a crash of this program or this node.
     - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
       program on this node, and changes from other nodes shortly afterwards.

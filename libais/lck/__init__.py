@@ -534,7 +534,7 @@ class Handle(WaitingHandle[Lost]):
         """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
 
         This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
-        never take over automatically, or if the daemon is older than 1.3.4.
+        never take over automatically, or if the daemon is too old to report it.
         """
         request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
         left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket

@@ -82,7 +82,7 @@ def test_installation(site: Site) -> None:
 
 def test_status_commands(site: Site) -> None:
     page = Page("reference/configuration", site)
-    page.type("aisexec -t", "alpha")
+    page.type_with("aisctl config check FILE", "alpha", {"FILE": "/etc/corosync/corosync.conf"})
     page.type("aisexec --explain", "alpha")
     page.end()
 

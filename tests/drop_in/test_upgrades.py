@@ -192,7 +192,7 @@ def replace(page: Page, name: str, install: str) -> None:
     """Carry out the page's steps on one node."""
     page.type("pcs property set maintenance-mode=true", name)
     page.type(install, name, keys="y\n")
-    page.type("aisexec -t", name)
+    page.type("aisctl config check", name)
     page.type("corosync-quorumtool -s", name, see=THREE)
     wait_whole(page.site)
     page.type("pcs property set maintenance-mode=false", name)

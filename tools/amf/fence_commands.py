@@ -49,7 +49,7 @@ def fence_test(node: str | None) -> tuple[list[DeviceTest], str]:
     try:
         tests = check_devices(topology, targets, _members())
     except ValueError as error:
-        return [], f"{error}; run `aisexec -t`"
+        return [], f"{error}; run `aisctl config check`"
     # The daemons repeat the test with the settings in use, so that the status shows a failure or a repair.
     with suppress(CsException), cmap.Handle() as values:
         values.set_uint64(TEST_REQUEST_KEY, time.time_ns())

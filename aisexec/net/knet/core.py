@@ -282,7 +282,7 @@ class Core:
         if frame is None:
             text = (
                 f"compress: Unable to decompress a frame (model {model}, {len(data)} bytes): this node may"
-                " lack the library for another node's knet_compression_model; check with aisexec -t"
+                " lack the library for another node's knet_compression_model; run aisctl config check"
             )
             self.notes.append(Note(LOG_ERR, text, "decompress", str(model)))
             return None
