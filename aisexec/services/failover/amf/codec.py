@@ -148,7 +148,7 @@ _DONE, _MAY_BE_ACTIVE = 1, 2
 _READY, _UNLEASED = 1, 2
 # The parts of `number` in the snapshot entry UNIT.
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
-# Values of `flags` in the CLUSTER entries that carry stamps.
+# Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftovers`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
 
 

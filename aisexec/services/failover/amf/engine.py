@@ -95,7 +95,7 @@ from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
 class Amf(Service):
     """Routes the executive's events and delivered messages to the parts of AMF on this node.
 
-    The handlers only change state. One `settle` follows each input, and does whatever has become due.
+    The handlers only change state. After each input, `settle` runs once and acts on the new state.
     """
 
     id: ClassVar[int] = SERVICE
@@ -122,7 +122,10 @@ class Amf(Service):
         super().__init__(context)
         send = self._send
         self._inputs = 1
-        """The number of handlers that are running. `settle` waits for the last, and for `start`."""
+        """The number of running handlers.
+
+        `settle` does nothing until this is 0. It is 1 until `start` has run.
+        """
         self._is_unsettled = False
         self._changed_units: set[int] = set()
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
@@ -166,7 +169,10 @@ class Amf(Service):
         self._failback = FailbackTimers(context, status, send)
         self._clients: dict[int, Client] = {}
         self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
-        """Called after each message with the units whose assignments have changed, or None for all."""
+        """Called after each message with the units whose assignments have changed.
+
+        None stands for all units.
+        """
         self.on_unit_failed: Callable[[int], None] = lambda unit: None
         """Called when a unit of this node has failed and has stopped."""
 
@@ -194,11 +200,11 @@ class Amf(Service):
             "lease_ms_left": round(1000 * self._service_lease.lease.seconds_left),
         }
 
-    # Settling.
+    # Acting on the new state after each input.
 
     @contextmanager
     def _handling(self) -> Iterator[None]:
-        """Run a handler, and settle after it."""
+        """Wrap an event handler, so that `settle` runs after the handler and not during it."""
         self._inputs += 1
         try:
             yield
@@ -207,7 +213,7 @@ class Amf(Service):
         self.settle()
 
     def settle(self) -> None:
-        """Do everything that the state calls for. If that changes the state, do so again."""
+        """Take every action that the current state requires, and repeat while that changes the state."""
         self._is_unsettled = True
         while self._is_unsettled and not self._inputs:
             self._is_unsettled, self._inputs = False, 1
@@ -263,7 +269,9 @@ class Amf(Service):
             self._supervisor.on_guard_resumed(event)
             self._fitness.on_guard_ready()
         elif isinstance(event, Clean):
-            self._fitness.on_guard_ready()  # before the search for strays, whose end lets this node get work
+            # The fitness probes start first, because this node can get work as soon as the search for strays,
+            # which the next call begins, has ended.
+            self._fitness.on_guard_ready()
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
         elif not isinstance(event, StopFailed):
@@ -313,7 +321,8 @@ class Amf(Service):
         if function is Function.CLEAN and not (self.status.participates and is_present):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
         if not self.status.participates:
-            if same_file and is_present:  # the other nodes have switched to this node's file
+            if same_file and is_present:
+                # The sender has switched to this node's amf.conf, so a new ring may end the mismatch.
                 self.sync.request_comparison()
         elif same_file:
             self._on_own_file_message(sender, codec.decode(function, data), time)
@@ -336,7 +345,8 @@ class Amf(Service):
             except LookupError:
                 raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
             had_backlog = bool(table.dirty_groups)
-            schedule(table)  # only here, because the table must change alike on all nodes
+            # The scheduler runs only on delivery, so that it changes the table identically on all nodes.
+            schedule(table)
             may_schedule = table.may_assign and table.phase is Phase.WORKING
             if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
                 self._send(Continue())
@@ -354,7 +364,10 @@ class Amf(Service):
         self.on_units_changed(changed)
 
     def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
-        """Tell the ledger of a leave message, which names no entity and so is true under any amf.conf."""
+        """Pass a `NodeLeaving` message to the ledger although the sender or this node is mismatched.
+
+        The message refers to no entity by number, so it is valid under any amf.conf.
+        """
         if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
             self._ledger.leave(sender, Use.SERVICES)
             if sender == self.context.nodeid:
@@ -429,17 +442,21 @@ class Amf(Service):
                 updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
                 self._dlm_fencing.on_node_idle(sender)
                 if is_own:
-                    self.local.resend_reports()  # the registrations of external components were erased
+                    # `NodeIdle` has erased the registrations of this node's external components from the
+                    # table.
+                    self.local.resend_reports()
             case NodeRunning():
                 retains = not self.status.all_report
                 updates.adopt_running(self.table, sender, message.units, time, retains=retains)
                 if is_own:
                     self.local.on_claim_delivered()
-                    self._attributes.resend()  # this node's transient attributes were erased
+                    # `NodeRunning` has erased this node's transient attributes from the table.
+                    self._attributes.resend()
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
-        # A node that is being cut off must not end up with newer commands than those given with quorum.
-        # But a node without a quorum provider applies every command, so the members of its ring have to.
+        # A command is ignored outside a term. Otherwise a node that is being cut off could hold newer
+        # settings than the quorate partition, and those would win the merge. The exception is a ring with a
+        # member that has no quorum provider: that member applies every command, so all members must.
         counts = self._ledger.decision.accepts_commands or not self.table.all_have_ledger
         if sender == self.context.nodeid:
             self._commands.pending.on_delivered(command, applied=counts)
@@ -485,7 +502,8 @@ class Amf(Service):
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
-        self._changed_units.clear()  # the numbers have changed, and all units are checked
+        # The reload has renumbered the units. `supervisor.recheck` below re-evaluates all of them.
+        self._changed_units.clear()
         self.sync.on_reload()
         self._takeover.on_reload()
         self._coordinator.on_new_table()
@@ -506,9 +524,12 @@ class Amf(Service):
         self._fitness.report_all()
         if status.synchronised:
             if not (table.may_assign and has_all_hellos):
-                supervisor.send_hello()  # the coordinator may be waiting for it
+                # The reload may have dropped this node's hello, for which the coordinator may be waiting.
+                supervisor.send_hello()
             self._attributes.resend()
-            self._send(Continue())  # its digest also shows the other nodes which file this one has
+            # This message resumes scheduling, and its digest shows the other nodes which amf.conf this node
+            # has.
+            self._send(Continue())
 
     # Membership changes and synchronisation.
 
@@ -518,7 +539,8 @@ class Amf(Service):
     def on_configuration(self, change: Configuration) -> None:
         self.health.is_ring_lost = False
         self._dlm_fencing.on_configuration(change)
-        # From the transitional configuration on, members may deliver different messages, so units hold still.
+        # From the transitional configuration on, members may deliver different messages. The local units
+        # therefore stop following the table until the next ring is synchronised.
         self.status.synchronised = self._service_lease.lease.valid = self._awaits_ledger = False
         self.table.is_splitting = change.transitional and bool(change.left) and self.table.all_have_ledger
         if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
@@ -593,7 +615,8 @@ class Amf(Service):
         if status.participates:
             self._maintenance.send_newer_admin_state()
         require_confirmations_again(self.table)
-        self.table.troubles.clear()  # snapshots omit them, so the units report them again
+        # Snapshots omit the trouble reports, so the table drops them and the units send them again.
+        self.table.troubles.clear()
         self.local.resend_reports()
 
     def on_synchronised(self) -> None:
@@ -601,9 +624,10 @@ class Amf(Service):
         self.settle()
 
     def _begin_ring(self) -> None:
-        """Send what was held back. The ledger knows by now whether the ring has a term."""
+        """Send the hello and the queued messages, now that the ledger knows whether the ring has a term."""
         self._awaits_ledger, self.status.synchronised, self._outbox.closed = False, True, False
-        self._fitness.report_all()  # before the hello, which lets the coordinator assign work
+        # The fitness reports must precede the hello, because the hello lets the coordinator assign work.
+        self._fitness.report_all()
         self._supervisor.update_lease()
         if self.table.cluster.units or self.context.previous_release:
             self._supervisor.send_hello()

@@ -8,13 +8,16 @@ GROUPS_PER_MESSAGE: Final = 8
 """The most groups to schedule per delivered message. The limit keeps scheduling from delaying the token."""
 
 HEALTH_UNITS_MAX: Final = 128
-"""The most units whose services one HEALTH request judges. The limit keeps it from delaying the token."""
+"""The most units that one HEALTH request evaluates. The limit keeps a request from delaying the token."""
 
 TROUBLE_DELAY: Final = 0.5
 """Seconds for which a unit's trouble must last before it is reported. Most recoveries are quicker."""
 
 QUIET_TIME: Final = 60.0
-"""Two failures of a unit within these seconds are a restart loop, which ends after as long without one."""
+"""Two failures of a unit within this many seconds count as a restart loop.
+
+The loop is over when the unit has not failed for the same time.
+"""
 
 HISTORY_MAX: Final = 200
 """The number of events that the table's history keeps."""

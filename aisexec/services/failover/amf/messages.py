@@ -56,9 +56,10 @@ class ReleaseUnit(NamedTuple):
 
 
 class Keep(NamedTuple):
-    """No absent node runs these instances, so a partition that is restricted to its own may run them.
+    """These instances run on no absent node, so this partition may run them even under the claim `OWN`.
 
-    A member reports those that it holds. The coordinator adds those that have stopped on all absent nodes.
+    Each member reports the instances that it holds. The coordinator adds those that are known to have stopped
+    on all absent nodes.
     """
 
     ring: int
@@ -78,11 +79,14 @@ class Hello(NamedTuple):
     ring: int
     """The low 32 bits of the ring's sequence number."""
     unsure: bool = False
-    """True if more may run on the sender than the table shows. Another hello follows once it knows."""
+    """True if the sender may run services that the table does not show.
+
+    It sends another hello once it is sure.
+    """
     needs_lease: bool = False
     """True if services run on the sender, and would be stopped if the lease were not renewed soon."""
     doubts: bool = False
-    """True if the sender suspects that absent nodes run more than the table shows."""
+    """True if the sender suspects that absent nodes run services that the table does not show."""
 
 
 class NodeIdle(NamedTuple):
@@ -152,7 +156,7 @@ class ReloadApplied(NamedTuple):
 
 
 class OrphansStopped(NamedTuple):
-    """Nothing that an earlier amf.conf ran for `instance` is left on the sender."""
+    """The sender has stopped everything that it ran for `instance` under an earlier amf.conf."""
 
     instance: int
 
@@ -222,15 +226,15 @@ class ErrorCleared(NamedTuple):
 
 
 class FailbackDue(NamedTuple):
-    """A unit on the sender has been a better place for its service for the whole failback delay."""
+    """The service may fail back to this unit, which has been preferable for the whole failback delay."""
 
     unit: int
 
 
 class TroubleReport(NamedTuple):
-    """A unit keeps its assignments although it has a problem, or the problem is over (an empty `reason`).
+    """A unit has a problem that does not end its assignments, or no longer has it if `reason` is empty.
 
-    Only the health model reads this.
+    Only the health model and the status output read this report. It does not affect placement.
     """
 
     unit: int
@@ -238,7 +242,7 @@ class TroubleReport(NamedTuple):
     has_failed: bool = False
     """True if a component has failed or does not run, and False if the unit still does its work."""
     is_unknown: bool = False
-    """True if the sender's guard has not reported what runs. Release 1.4.0 ignores this."""
+    """True if the sender's guard has not reported what runs. Release 1.4.0 ignores this flag."""
 
 
 # Replicas.
@@ -257,11 +261,14 @@ class RecordStatus(NamedTuple):
 
 
 class ReplicaReport(NamedTuple):
-    """The sender's status for each group with one primary. It follows the attributes that it restores."""
+    """The sender's `RecordStatus` for each group with one primary.
+
+    A node sends this report after its `RestoreAttribute` messages, so receivers already have its records.
+    """
 
     ring: int
     term: int
-    """The time that identifies the ledger's term within the ring, or 0 if there is no term."""
+    """The timestamp that identifies the ledger's current term within the ring, or 0 if there is no term."""
     records: tuple[RecordStatus, ...]
 
 
@@ -289,7 +296,7 @@ class Fitness(NamedTuple):
 
     @property
     def rank(self) -> tuple[int, int]:
-        """A sort key that puts fitter nodes first. All nodes that lack a link are equally useless."""
+        """A sort key that puts fitter nodes first. The weights count only if the shortfall is CHECK."""
         return self.shortfall, self.weight if self.shortfall is Shortfall.CHECK else 0
 
     @property

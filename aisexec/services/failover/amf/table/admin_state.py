@@ -1,8 +1,8 @@
 """The administrative state file, in which every node saves locks and maintenance across cluster restarts.
 
-The file refers to entities by name, so it stays valid when amf.conf changes. A file and the table are merged
-setting by setting. A file without the member `stamps`, as release 1.3.4 wrote it, counts as one command
-that set everything.
+The file refers to entities by name, so it stays valid when amf.conf changes. A file is merged into the table
+setting by setting. Release 1.3.4 wrote no JSON key `stamps`; such a file counts as a single command that
+changed every setting.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ADMIN_STATE_BYTES_MAX: Final = 64 * 1024
 """The size limit of the file, which is enough for several hundred locked entities."""
 
 TIME_MAX: Final = 2**63 - 2**32
-"""The latest time that a file may have. Later commands must still fit into a snapshot's 64 bits."""
+"""The highest timestamp that a file may have. It leaves room for later commands in a signed 64-bit field."""
 
 
 class _State(NamedTuple):
@@ -32,7 +32,7 @@ class _State(NamedTuple):
     time: int
     stamps: Stamps
     values: Mapping[Setting, Admin]
-    """The settings that are not at their default. Maintenance that is on has the value LOCKED."""
+    """The settings that differ from their default. A node in maintenance has the value LOCKED."""
     unleased: Set[int]
 
     @property
@@ -48,7 +48,9 @@ _EMPTY: Final = _State(0, Stamps(), {}, frozenset())
 
 
 def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
-    """Return the file's contents. They keep the settings of the `stored` file that the table has yet to get.
+    """Return the new contents of the state file.
+
+    Settings that are newer in the existing file, `stored`, than in the table are preserved.
     """
     state = (_merge(table, stored) if table.all_have_ledger else None) or _state_of(table)
     names = names_of_entities(table.cluster)
@@ -73,7 +75,9 @@ def has_news(table: Table, content: bytes) -> bool:
 
 
 def restore_admin_state(table: Table, content: bytes) -> bool:
-    """Merge a state file into the table, skipping entities that no longer exist. Return True if it had news.
+    """Merge a state file into the table, and return True if the file had newer settings.
+
+    Entities that no longer exist are skipped.
     """
     merged = _merge(table, content)
     if merged is None:
@@ -112,7 +116,7 @@ def _merge(table: Table, content: bytes) -> _State | None:
         later = saved if saved.stamps.of(one) > own.stamps.of(one) else own
         if one in later.values:
             values[one] = later.values[one]
-    # The time has to advance, because that voids the `LeaseConfirmed` messages in flight.
+    # `admin_time` must advance, so that the `LeaseConfirmed` messages in flight become invalid.
     time = max(saved.time, own.time + 1)
     return _State(time, own.stamps.join(saved.stamps), values, own.unleased | saved.unleased)
 

@@ -26,7 +26,8 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     assignment.unconfirmed = table.hosts(table.cluster.units[unit])
     assignment.may_be_active |= role is ACTIVE
     table.dirty_units.add(unit)
-    complete_if_confirmed(table, unit, instance, assignment, assignment.since)  # the unit may have no host
+    # If no node hosts the unit, no confirmation will come, so the assignment may be complete already.
+    complete_if_confirmed(table, unit, instance, assignment, assignment.since)
 
 
 def confirm(table: Table, unit: int, instance: int, serial: int, nodeid: int, time: int) -> None:
@@ -46,7 +47,7 @@ def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: As
     if role is not ACTIVE:
         _mark_inactive(table, instance, assignment)
     if not config.is_sa_aware:
-        # A unit that is not SA-aware runs only while it is active or, if it has a replica, has any role.
+        # A unit that is not SA-aware runs only while it is active. A unit with a replica runs in any role.
         runs = role is ACTIVE or (config.replica is not None and role is not NONE)
         table.units[unit].presence = Presence.INSTANTIATED if runs else Presence.UNINSTANTIATED
     if role is NONE:

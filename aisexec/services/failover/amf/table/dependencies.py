@@ -11,7 +11,7 @@ Assignments = Sequence[Mapping[int, Assignment]]
 
 
 def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
-    """Map each group to the groups that it is tied to by `with` or `after`, in either direction."""
+    """Map each group to the groups that it depends on, or that depend on it, through `with` or `after`."""
     found: dict[int, dict[int, None]] = {}
     for group in cluster.groups:
         for other in (*group.beside, *group.needs):

@@ -1,8 +1,9 @@
 """The rules by which the fitness of nodes moves services.
 
 Fitness is relative. A service leaves a node only for a fitter one, so a fault that all nodes share moves
-nothing. Nodes notice such a fault at different moments, so every change makes the other nodes of the group
-check again, and a service moves only between nodes that have answered.
+nothing. However, nodes notice a shared fault at different moments. Whenever one node's fitness changes, the
+group's other nodes therefore repeat their checks, and a service moves only between nodes that have reported
+the new result.
 """
 
 from __future__ import annotations
@@ -76,10 +77,12 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))
     states = {unit: assess(table, units[unit]) for unit in able}
-    # A failover to a fit standby does not wait for other nodes.
+    # Untested nodes delay a start only if they rank before the first fit standby. A failover to that standby
+    # therefore need not wait for the other nodes.
     ahead = takewhile(lambda unit: not (unit in standby and states[unit].is_fit), able)
     if not active and any(states[unit].is_untested for unit in ahead):
-        return offered - frozen  # a first result could still change the choice
+        # No unit is chosen yet, because the first result of an untested node could change the choice.
+        return offered - frozen
     tested = [unit for unit in able if unit in active or not states[unit].is_untested]
     tested.sort(key=lambda unit: states[unit].rank)
     needed = tested[: _wanted(group)]
@@ -100,11 +103,11 @@ class Assessment(NamedTuple):
     """The fitness of a unit's node for its service and for the services that run `with` it."""
 
     rank: tuple[tuple[int, int], tuple[int, int]]
-    """The rank for the service itself, and then that for its followers. Lower is better."""
+    """The node's `Fitness.rank` for the service itself, and then for its followers. Lower is better."""
     is_untested: bool
     """True until the node has reported the first results of its checks."""
     is_current: bool
-    """False while the node is untested or is checking again."""
+    """False while the node has yet to report its first results, or the results of a repeated check."""
 
     @property
     def is_fit(self) -> bool:
@@ -117,7 +120,8 @@ def assess(table: Table, unit: Unit) -> Assessment:
     for group in _followers(table, unit):
         own = table.ties.units.get((group.number, unit.nodeid))
         family += [own] if own else []
-        # A node that a follower cannot use at all is no better for it than its worst node.
+        # If the follower has no unit on this node, the node counts as being as unfit as the follower's least
+        # fit node.
         reports = (table.fitness.get(one, FIT) for one in ((own.number,) if own else group.units))
         others.append(max(reports, key=lambda one: one.rank))
     combined = Fitness(max(one.shortfall for one in others), sum(one.weight for one in others))
@@ -145,7 +149,7 @@ def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
 
 
 def _followers(table: Table, unit: Unit) -> Iterator[Group]:
-    """Yield the groups that take the unit's service along when they move, unless they are meant to be off."""
+    """Yield the followers of the unit's group (see `Ties.followers`) that are neither disabled nor locked."""
     for group in (table.cluster.groups[number] for number in table.ties.followers[unit.group]):
         if group.enabled and any((Entity.INSTANCE, one) not in table.admin for one in group.instances):
             yield group

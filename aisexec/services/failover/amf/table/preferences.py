@@ -1,13 +1,17 @@
-"""Which of a group's usable units is best: followers (`with`), separation (`apart`) and failback.
+"""Ranks a group's usable units by colocation (`with`), separation (`apart`) and failback.
 
-placement.py keeps every instance where it is for as long as it can. This module ranks the units for it, and
-holds the only three reasons for which a healthy service moves by itself. Most urgent first:
+A follower of a service is another service that must run `with` it. Of two services that are kept apart, one
+gives way: it has to leave the node to the other.
 
-1. On another node all its followers can run that can run here, and at least one more.
-2. On another node it meets fewer services that it should give way to.
-3. A node that is earlier in `nodes` has been usable for the failback delay.
+placement.py keeps every instance where it is for as long as possible. This module ranks the units for
+placement.py, and defines the three preferences for which a healthy service moves. The most urgent is first:
 
-A move never undoes a more urgent reason, and never leads to a unit that has failed, so nothing bounces.
+1. Another node can run all the followers that the current node can run, and at least one more.
+2. Another node runs fewer services that this service should give way to.
+3. A node that is listed earlier in `nodes` has been usable for the failback delay.
+
+A move never undoes a more urgent preference, and its target is never a unit that has failed. Services
+therefore do not move back and forth.
 """
 
 from __future__ import annotations
@@ -41,18 +45,22 @@ class Move(NamedTuple):
     source: int
     target: int
     others: frozenset[int] = frozenset()
-    """The groups for whose sake the service moves."""
+    """The other groups that cause the move: followers, or groups that the service should stay apart from."""
 
 
 class Merit(NamedTuple):
-    """What speaks for and against running a group on one node. The members hold group numbers."""
+    """The advantages and drawbacks of running a group on one node. Each field is a set of group numbers."""
 
     followers: frozenset[int]
-    """The followers that could run there."""
+    """The group's followers that could run on the node."""
     obstructs: frozenset[int]
-    """The services there that the group should give way to, or that have no other node."""
+    """The services that the group would obstruct on the node.
+
+    These are the services there that it should give way to, and those that should give way to it but have no
+    other usable node.
+    """
     displaces: frozenset[int]
-    """The services there that would have to give way to the group."""
+    """The services that would have to leave the node to make way for the group."""
 
 
 class Decision(NamedTuple):
@@ -66,7 +74,7 @@ class Decision(NamedTuple):
 
 
 def has_preferences(table: Table, group: Group) -> bool:
-    """Return True if anything but its units' order and usability decides where a group runs."""
+    """Return True if followers, separation or failback influence where a group runs."""
     followers = table.ties.followers[group.number]
     return table.all_have_ledger and (bool(followers) or _has_soft_rules(table, group))
 
@@ -105,7 +113,8 @@ def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> De
     if move is not None:
         swapped = {move.source: move.target, move.target: move.source}
         before = {one: {swapped.get(u, u): role for u, role in has.items()} for one, has in before.items()}
-    if scores is None:  # a standby without a replica runs nothing, so the ranking may replace it
+    if scores is None:
+        # A standby without a replica runs nothing, so it can be replaced by a better-ranked unit at no cost.
         before = {one: {u: role for u, role in has.items() if role is ACTIVE} for one, has in before.items()}
     waiting = frozenset(one.target for one in moves if one.reason is Reason.FAILBACK)
     return Decision(place(group, instances, ranked, before, scores), move, waiting)
@@ -142,7 +151,7 @@ def _compare(table: Table, source: int, target: int, merits: dict[int, Merit]) -
 
 
 def _is_due(table: Table, group: Group, move: Move) -> bool:
-    """Return True if a move may begin now. It never interrupts a start or a stop."""
+    """Return True if a move may begin now. A move never interrupts a start or a stop."""
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:
         return False
@@ -155,7 +164,7 @@ def _urgency(move: Move, group: Group) -> tuple[int, int]:
 
 
 def merit(table: Table, unit: Unit) -> Merit:
-    """Return what speaks for and against making a unit active."""
+    """Return the advantages and drawbacks of making a unit active."""
     group, groups = table.cluster.groups[unit.group], table.cluster.groups
     obstructs: set[int] = set()
     displaces: set[int] = set()
@@ -176,10 +185,11 @@ def _usable_nodes(table: Table, group: Group) -> list[int]:
 
 
 def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> Iterator[tuple[Group, str]]:
-    """Yield each follower that should run, with the reason why it could not run beside `unit`, or "".
+    """Yield each follower that should run, with the reason why it could not run on the node of `unit`.
 
-    An earlier failure counts as a reason, except on the node where the follower is being tried again anyway,
-    and except with `is_retry`.
+    The reason is "" if the follower could run there. An earlier failure of the follower on that node counts
+    as a reason, with two exceptions: `is_retry` is set, or the unit's group is already planned on that node,
+    so that the follower is retried there anyway.
     """
     group, ties, nodeid = table.cluster.groups[unit.group], table.ties, unit.nodeid
     counts_failures = not (is_retry or table.occupies(group, nodeid))
@@ -194,7 +204,8 @@ def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> It
     def could_be_there(number: int) -> bool:
         if number in is_there:
             return is_there[number]
-        # Of two services that share a follower, the earlier one chooses the node and the later one joins it.
+        # If two services share a follower, the one that is earlier in `Ties.order` chooses the node, and the
+        # other one joins it.
         other = table.cluster.groups[number]
         if ties.order[number] < ties.order[group.number] or not ties.followers[number]:
             return table.occupies(other, nodeid)
@@ -218,7 +229,7 @@ def _own_problem(table: Table, unit: Unit, *, counts_failures: bool) -> str:
 
 
 def apply_decision(table: Table, group: Group, decision: Decision) -> None:
-    """Start and cancel failback delays, and forget an operator's choice once the service has left it."""
+    """Start and cancel failback delays, and clear `is_chosen` on units that will not be active."""
     active = {unit for roles in decision.plan.values() for unit, role in roles.items() if role is ACTIVE}
     for number in group.units:
         state = table.units[number]
@@ -232,8 +243,8 @@ def apply_decision(table: Table, group: Group, decision: Decision) -> None:
 def note_failure(table: Table, unit: Unit, time: int) -> None:
     """Remember that a unit has failed. Call this while the unit still has its assignments.
 
-    If the service had been working for a long time, it is not broken everywhere. Its earlier failures on
-    other nodes are then forgotten, so that each node gets one more try.
+    If the service had been active for the whole repair period, the service itself is evidently not broken.
+    Its earlier failures on other nodes are then forgotten, so that each node gets one more try.
     """
     group = table.cluster.groups[unit.group]
     long_ago = time - group.repairs.period * NANOSECONDS
@@ -241,7 +252,7 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
     if any(one.role is ACTIVE and one.done and one.since <= long_ago for one in assignments):
         for number in group.units:
             table.units[number].has_failed = False
-    # Only these rules clear the mark or depend on it, so other groups do without.
+    # Only colocation and the preferences use `has_failed`, so the flag stays unset in other groups.
     table.units[unit.number].has_failed = table.all_have_ledger and (
         bool(group.beside) or has_preferences(table, group)
     )
@@ -257,6 +268,6 @@ def note_operator_move(table: Table, unit: Unit) -> None:
 
 
 def forget_preferences(table: Table) -> None:
-    """Drop the state that is kept only while every member has a ledger."""
+    """Clear the units' preference state, which is maintained only while every member has a ledger."""
     for state in table.units:
         state.has_failed, state.is_chosen, state.failback = False, False, Failback.NONE

@@ -62,11 +62,11 @@ class Trouble(NamedTuple):
 
 
 class Failback(IntEnum):
-    """How far a service's delayed failback to a unit has come. Only preferences.py resets it."""
+    """The progress of a service's delayed failback to a unit. Only preferences.py resets it."""
 
     NONE = 0
     WAITING = 1
-    """The unit is a better place than the current one, and its node is measuring the delay."""
+    """The unit is preferable to the active one, and the unit's node is timing the failback delay."""
     DUE = 2
 
 
@@ -84,7 +84,10 @@ class UnitState:
     registered_on: dict[int, int] = field(default_factory=dict)
     """The node on which each externally started component has registered, by component index."""
     has_failed: bool = False
-    """True if the unit has failed, so that no healthy service moves here by choice. It outlasts `fault`."""
+    """True if the unit has failed before, so that no preference moves a healthy service to it.
+
+    Unlike `fault`, this flag stays set after the retry delay.
+    """
     is_chosen: bool = False
     """True while the unit is active because of an operator's move, which overrules preferences."""
     failback: Failback = Failback.NONE

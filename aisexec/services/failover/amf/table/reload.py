@@ -19,8 +19,8 @@ from aisexec_ipc.layouts.amf import Entity
 def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """Return the table for a new configuration, matching units by node id and other entities by name.
 
-    New instances are held back until removed ones have stopped. If a member has no ledger, that happens only
-    if every member's `Hello` has arrived or this node is alone.
+    New instances must wait until the removed ones have stopped. If a member has no ledger, they wait only
+    when every member's `Hello` has arrived or this node is the only member.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
@@ -55,8 +55,9 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
 def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
     """Keep new instances from starting while they may already be running.
 
-    A new instance may be a removed one under a new name, or may be running on a lost peer. An earlier
-    reload may have removed it, so the table remembers the hosts until they have stopped or are released.
+    A new instance may be a removed one under a new name, or may be running on a lost peer. The removal may
+    also date from an earlier reload. `Table.leftovers` therefore remembers the nodes that ran removed
+    instances, until those nodes have stopped them or have been released.
     """
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())
@@ -76,7 +77,10 @@ def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int
 
 
 def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
-    """Return the nodes that may run a step which its unit has lost, and which a new instance may have."""
+    """Return the nodes that may still run a component that the reload has removed from its unit.
+
+    The reload may have moved such a component into a new instance, which must then wait for it to stop.
+    """
     nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
     for was in old.cluster.units:
         if was.nodeid and any(one.may_be_active for one in old.unit_assignments[was.number].values()):
@@ -100,7 +104,8 @@ def _copy_states(
         state = old.units[before]
         was, now = old.cluster.units[before], new.cluster.units[after]
         if was.components != with_component_names(now, was.components).components:
-            state.fault, state.has_failed = "", False  # the change may have fixed the cause
+            # The unit's new configuration may have fixed the cause of its failure.
+            state.fault, state.has_failed = "", False
         new.units[after] = state
         if before in old.fitness:
             new.fitness[after] = old.fitness[before]

@@ -17,7 +17,10 @@ _NODE_PART: Final = re.compile(r",safSu=.*(?=,safSg=)")
 
 
 def is_named_after_node(unit: Unit) -> bool:
-    """Return True if a unit's name follows its node's. SA-aware components must keep their names."""
+    """Return True if a unit is renamed along with its node.
+
+    SA-aware units are not: their names must not change.
+    """
     return bool(unit.nodeid) and unit.name.startswith(f"safSu={unit.node},") and not unit.is_sa_aware
 
 
@@ -42,7 +45,10 @@ def without_node(component: str) -> str:
 
 
 def with_names(unit: Unit, names: Iterable[str]) -> Unit:
-    """Return a unit whose components have these names, where they differ only in the name of the node."""
+    """Return a copy of the unit in which each component takes the matching name from `names`.
+
+    Two names match if they differ at most in the name of the node.
+    """
     known = {without_node(name): name for name in names} if is_named_after_node(unit) else {}
     wanted = [known.get(without_node(one.name), one.name) for one in unit.components]
     if wanted == [one.name for one in unit.components]:
@@ -52,5 +58,5 @@ def with_names(unit: Unit, names: Iterable[str]) -> Unit:
 
 
 def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
-    """Return a unit whose components are named like those of its `earlier` description."""
+    """Return a copy of the unit whose components keep the names that they have in `earlier`."""
     return with_names(unit, (one.name for one in earlier))

@@ -1,7 +1,7 @@
 """The record of which replicas of a service have its current data. See docs/internals/replicas.md.
 
-The record is a persistent cluster attribute, so it is replicated, merged and stored like the agents' own.
-The attribute's time is the record's version.
+The record is a persistent cluster attribute, so it is replicated, merged and stored like the attributes that
+OCF agents set. The attribute's timestamp serves as the record's version.
 """
 
 from __future__ import annotations
@@ -18,10 +18,13 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey, Attribu
 RECORD_PREFIX: Final = "aisexec-replicas-"
 
 EPOCH: Final = 1 << 24
-"""The versions that one primary has for its changes. A promotion outranks all of its predecessor's."""
+"""The size of the range of versions that each primary gets for its changes to the record.
+
+A promotion starts the next range, so its version exceeds every version of the previous primary.
+"""
 
 RECORD_CACHE_SIZE: Final = 256
-"""The number of parsed records that are cached. Each delivered message reads them."""
+"""The number of parsed records that are cached, because records are read after each delivered message."""
 
 
 class DataState(Enum):
@@ -42,17 +45,18 @@ class ReplicaRecord(NamedTuple):
     """The node that was promoted last, or 0."""
     current: frozenset[int]
     contenders: frozenset[int]
-    """The nodes that are current in this version, or in the one before or after it.
+    """The nodes that are current in this version of the record, in the previous one or in the next one.
 
-    Only they can become primary, so only they can have made a newer record.
+    Only these nodes can become primary, so only they can have written a newer record.
     """
     forced: bool = False
     """True if an operator has accepted data loss, and the chosen replica has not been promoted yet."""
 
     def advanced(self, primary: int, followers: Set[int]) -> ReplicaRecord:
-        """Return the next record on the way to one that lists exactly `followers`, or else this record.
+        """Return the next version on the way to a record whose current replicas are exactly `followers`.
 
-        A node is added or removed in two steps, so that a version which reaches only some disks is safe.
+        If that goal is reached, return this record. A node is added or removed in two versions, so that it is
+        safe for a version to reach only some of the disks.
         """
         assert primary in followers
         current = self.contenders & followers | {primary}
@@ -63,9 +67,10 @@ class ReplicaRecord(NamedTuple):
         return record._replace(version=_next_epoch(self.version) if is_promotion else self.version + 1)
 
     def overridden(self, nodeid: int, time: int) -> ReplicaRecord:
-        """Return the record by which only this node is current. `time` is in nanoseconds since 1970.
+        """Return a record in which only `nodeid` is current. `time` is in nanoseconds since 1970.
 
-        The version has to outrank records that the partition has never seen, so it is taken from the clock.
+        The new version must exceed those of records that this partition has never seen, so it is derived from
+        the clock.
         """
         version = max(_next_epoch(self.version), time // 10**9 * EPOCH)
         return ReplicaRecord(version, 0, frozenset({nodeid}), frozenset({nodeid}), forced=True)

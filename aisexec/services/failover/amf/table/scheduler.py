@@ -39,7 +39,8 @@ def _schedule_group(table: Table, group: Group) -> None:
     if 0 in table.maintenance:
         return
     if any(other in table.dirty_groups for other in group.avoided):
-        table.dirty_groups[group.number] = None  # the services that it gives way to choose first
+        # Requeue this group, because the groups that it must give way to have to be placed first.
+        table.dirty_groups[group.number] = None
         return
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
@@ -59,7 +60,7 @@ def _schedule_group(table: Table, group: Group) -> None:
 
 
 def _record_move(table: Table, move: Move) -> None:
-    """Give the reason for a move, which the history shows when the service is active again."""
+    """Record the reason for a move. The history shows it when the service has become active again."""
     source = table.cluster.units[move.source]
     names = ", ".join(table.cluster.groups[number].label for number in sorted(move.others))
     reason = {
@@ -85,7 +86,8 @@ def _is_candidate(table: Table, unit: Unit) -> bool:
     """
     assignments = table.unit_assignments[unit.number]
     if unit.nodeid and table.is_in_maintenance(unit.nodeid) and unit.nodeid in table.present:
-        return bool(assignments)  # it keeps its assignments and gets no new ones
+        # A unit in maintenance keeps its assignments and gets no new ones.
+        return bool(assignments)
     if not unit.nodeid or unit.nodeid in table.present:
         return table.is_in_service(unit)
     node = table.nodes.get(unit.nodeid)
@@ -120,13 +122,14 @@ def _may_run_elsewhere(table: Table, group: Group, instance: int, unit: int) -> 
     """Return True if activating the unit could make the instance run twice."""
     if table.retained is not None and instance not in table.retained:
         return True
-    if table.is_splitting:  # the other side may deliver other messages, and choose another unit
+    if table.is_splitting:
+        # The other partition may deliver different messages, and so may activate a different unit.
         return True
     return has_single_active(group) and (instance in table.orphans or bool(table.conflicts(instance, unit)))
 
 
 def _may_meet_excluded(table: Table, unit: Unit) -> bool:
-    """Return True if a service that must stay apart from the unit's may still be active on its node."""
+    """Return True if the unit's node may still run a service that must stay apart from the unit's service."""
     for number in table.ties.excluded[unit.group]:
         other = table.ties.units.get((number, unit.nodeid))
         if other and any(one.may_be_active for one in table.unit_assignments[other.number].values()):
@@ -145,7 +148,8 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
     config = table.cluster.units[unit]
     has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
     if current.role is ACTIVE and planned is not ACTIVE:
-        # A move by preference has recorded its reason already if the stop had to wait for dependents.
+        # If a move by preference had to wait for dependents to stop, `_record_move` has already stored its
+        # reason. The generic reason "moved" must not overwrite that one.
         reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
         if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"

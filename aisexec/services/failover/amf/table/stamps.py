@@ -1,7 +1,8 @@
-"""When each administrative setting last changed, so that two histories can be merged setting by setting.
+"""The time at which each administrative setting last changed, for merging the settings one by one.
 
-A stamp is `Table.admin_time` after the command. That exceeds every stamp that the partition knows, so the
-time of day orders only commands that were given without knowledge of each other.
+A setting's stamp is the value of `Table.admin_time` after the command that changed it. That value exceeds
+every stamp that the partition knows. The wall clock therefore decides the order of two commands only if
+neither partition knew of the other's command.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Final, NamedTuple
 from aisexec_ipc.layouts.amf import Entity
 
 STAMPS_MAX: Final = 256
-"""The most settings with a stamp of their own, including those that are back at their default."""
+"""The most settings that have their own stamp. A setting that was reset to its default also counts."""
 
 
 class Setting(NamedTuple):
@@ -41,7 +42,10 @@ class Stamps:
         return self.floor > other.floor or any(time > other.of(one) for one, time in self.recent.items())
 
     def join(self, other: Stamps) -> Stamps:
-        """Return the later stamp of each setting. Beyond STAMPS_MAX, the oldest ones raise the floor."""
+        """Return the later of the two stamps for each setting.
+
+        Only the newest STAMPS_MAX stamps are kept. `floor` rises to the newest stamp that is dropped.
+        """
         times = {one: max(self.of(one), other.of(one)) for one in sorted({*self.recent, *other.recent})}
         floor = max(self.floor, other.floor, *sorted(times.values())[:-STAMPS_MAX])
         return Stamps(floor, {one: time for one, time in times.items() if time > floor})

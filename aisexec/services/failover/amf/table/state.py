@@ -67,8 +67,11 @@ class Table:
     """The time of the latest change to `admin` or `maintenance`, by the requesting node's clock."""
     admin_stamps: Stamps = field(default_factory=Stamps)
     all_have_ledger: bool = True
-    """False if a member has no quorum provider. The newest state file then replaces all others, and fitness,
-    preferences and the records of replicas are off. Release 1.4.0 does the same, and all tables must agree.
+    """False if some member has no quorum provider, and therefore no ledger.
+
+    In that case the newest administrative state file replaces all others as a whole, and fitness, preferences
+    and replica records are disabled. Release 1.4.0 behaves the same way, and the tables of both releases must
+    stay equal.
     """
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
@@ -80,14 +83,17 @@ class Table:
     orphans: dict[int, set[int]] = field(default_factory=dict)
     """For each instance, the nodes on which it may still be active in a unit that a reload has removed."""
     leftovers: set[int] = field(default_factory=set)
-    """The nodes that may still run an instance that a reload has removed. It needs `all_have_ledger`."""
+    """The nodes that may still run an instance that a reload has removed. Empty unless `all_have_ledger`."""
     previous_active: dict[int, PreviousActive] = field(default_factory=dict)
     """The last active unit of each instance that is being handed over."""
     handovers: dict[int, str] = field(default_factory=dict)
     """For each instance that has lost its active unit, a text that names the unit and the reason."""
     attributes: Attributes = field(default_factory=Attributes)
     replica_reports: dict[int, ReplicaReport] = field(default_factory=dict)
-    """The latest report of each member in this ring. Snapshots omit the reports, as each ring has its own."""
+    """Each member's latest `ReplicaReport`.
+
+    Snapshots omit these, because members report again in each ring.
+    """
     fitness: dict[int, Fitness] = field(default_factory=dict)
     """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
     rechecking: set[int] = field(default_factory=set)
@@ -181,7 +187,7 @@ class Table:
         yield from self.separations(unit)
 
     def separations(self, unit: Unit) -> Iterator[str]:
-        """Yield the obstacles that `apart` puts in a unit's way."""
+        """Yield a reason for each service on the unit's node that the unit must stay `apart` from."""
         for number in self.cluster.groups[unit.group].apart:
             if self.occupies(other := self.cluster.groups[number], unit.nodeid):
                 yield f"it must stay apart from {other.label}"
@@ -278,22 +284,27 @@ class Table:
         assigned = [(unit, one) for unit, one in assigned if is_current[unit]]
         is_first_start = not any(instance in self.handovers for instance in group.instances)
         if is_first_start and not all(one.done for _, one in assigned):
-            return {}  # a replica with a higher score may still be starting
+            # No replica is promoted yet, because one with a higher score may still be starting.
+            return {}
         standbys = [unit for unit, one in assigned if one.role is STANDBY and one.done]
         if self.guards_replicas(group) and self.replica_record(group).forced:
-            return dict.fromkeys(standbys, 0)  # the operator also overrules the agent
+            # The operator has forced a promotion, which also overrides the agent's scores.
+            return dict.fromkeys(standbys, 0)
         found = {unit: self.score(self.cluster.units[unit]) for unit in standbys}
         return {unit: score for unit, score in found.items() if score is not None}
 
     def is_barred_by_agent(self, unit: Unit) -> bool:
-        """Return True if the unit's replica has a negative score. Some agents give standbys none at all."""
+        """Return True if the agent has given the unit's replica a negative score.
+
+        A missing score does not count, because some agents give no score to a standby.
+        """
         assert unit.replica is not None
         return (self.attributes.score(unit.nodeid, resource_name(unit.replica.name)) or 0) < 0
 
     # The data of replicas.
 
     def guards_replicas(self, group: Group) -> bool:
-        """Return True if only current replicas of the group are promoted."""
+        """Return True if the group has a replica record, so that only current replicas are promoted."""
         return self.all_have_ledger and has_one_primary(self.cluster, group)
 
     def nodes_of(self, group: Group) -> frozenset[int]:
@@ -301,7 +312,7 @@ class Table:
         return frozenset(self.cluster.units[number].nodeid for number in group.units)
 
     def has_primary(self, group: Group) -> bool:
-        """Return True if a member's unit of the group is active or is about to be."""
+        """Return True if a unit of the group on some member is assigned ACTIVE, confirmed or not."""
         assigned = self.assignments[group.instances[0]].items()
         return any(one.role is ACTIVE and self.cluster.units[n].nodeid in self.present for n, one in assigned)
 
@@ -310,7 +321,10 @@ class Table:
         return read_record(self.attributes, group, self.nodes_of(group))
 
     def record_statuses(self, group: Group) -> Mapping[int, RecordStatus]:
-        """Return each member's status of the group's record, or nothing until all report from one term."""
+        """Return each member's `RecordStatus` for the group.
+
+        The result is empty until all members have reported, and all reports are from the same term.
+        """
         reports = self.replica_reports
         if reports.keys() != self.present or len({report.term for report in reports.values()}) != 1:
             return {}
@@ -323,7 +337,11 @@ class Table:
         return any(one.is_certain for one in self.record_statuses(group).values())
 
     def data_state(self, group: Group, nodeid: int) -> DataState:
-        """Return whether a node has the group's current data. Without the guard, the agent alone decides."""
+        """Return whether a node has the group's current data.
+
+        If the replica record does not apply to the group, every node counts as current and the agent alone
+        decides.
+        """
         if not self.guards_replicas(group):
             return DataState.CURRENT
         if not self.is_record_certain(group):
@@ -355,7 +373,7 @@ class Table:
 
     @property
     def unreleased(self) -> set[int]:
-        """The nodes that may run services: those that have reported, and those with removed units."""
+        """The nodes that may run services: those that are ready, and those with removed units."""
         ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
         return ready.union(self.leftovers, *self.orphans.values())
 

@@ -9,16 +9,20 @@ from aisexec.config.types.cluster import Cluster, Unit
 
 
 class Ties(NamedTuple):
-    """The groups that bear on each group's placement. Each mapping is keyed by group number."""
+    """The relations between groups that affect placement. Except for `units`, the keys are group numbers."""
 
     order: Mapping[int, int]
-    """The position of each group when every group is listed after those that it runs `with`."""
+    """Each group's position in a topological order: a group comes after those that it runs `with`."""
     followers: Mapping[int, tuple[int, ...]]
-    """The groups that take a single-copy group along if they cannot run on its node, sorted by `order`."""
+    """The groups that must run `with` each group, directly or indirectly, sorted by `order`.
+
+    A group may move to another node so that its followers can run. Only a group with a single active copy has
+    followers, and an optional group is not a follower.
+    """
     excluded: Mapping[int, tuple[int, ...]]
-    """The groups that must never be active on the same node, whichever of the two gives way."""
+    """The groups that must never be active on the same node as the group, whichever of the two gives way."""
     yielding: Mapping[int, tuple[int, ...]]
-    """The groups that give way to the group, strictly or by preference."""
+    """The groups that must or should leave a node when the group runs there (`apart` and `prefer_apart`)."""
     affected: Mapping[int, tuple[int, ...]]
     """The groups whose placement may change when the group's state or plan does."""
     units: Mapping[tuple[int, int], Unit]
@@ -31,7 +35,8 @@ def index_ties(cluster: Cluster) -> Ties:
     """Return the index of a configuration."""
     groups = cluster.groups
     leaders = {one.number: _reachable([one.number], lambda number: groups[number].beside) for one in groups}
-    # A group has more direct and indirect leaders than any of its leaders has.
+    # A group's leaders are the groups that it runs `with`, directly or indirectly. A group always has more
+    # leaders than any of its leaders has, so sorting by their number gives a topological order.
     ordered = sorted(groups, key=lambda one: len(leaders[one.number]))
     followers: dict[int, list[int]] = {one.number: [] for one in groups}
     excluded: dict[int, list[int]] = {one.number: [] for one in groups}

@@ -65,7 +65,8 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
         return
     table.nodes[nodeid] = NodeState()
     if table.cluster.any_node and all(node.nodeid != nodeid for node in table.cluster.nodes):
-        del table.nodes[nodeid]  # a snapshot would omit it, and the tables must stay equal
+        # A snapshot would omit this node's entry, so the entry is deleted to keep all tables equal.
+        del table.nodes[nodeid]
     table.attributes.drop(nodeid)
     for unit in table.cluster.units:
         if unit.nodeid == nodeid:
@@ -88,8 +89,8 @@ def adopt_running(
 ) -> None:
     """Record that a node runs these units and no others.
 
-    A unit is told to stop if another unit may already be active for its instance. With `retains`, the
-    message also stands for the node's `Keep`, which release 1.4.0 does not send.
+    A unit is told to stop if another unit may already be active for its instance. If `retains` is set, the
+    active instances are also added to `Table.retained`, because release 1.4.0 sends no `Keep` for them.
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
@@ -111,8 +112,8 @@ def _adopt_unit(
 ) -> None:
     unit, standby, complete = running
     conflicts = table.conflicts(instance, unit)
-    # During startup no node has acted on its report yet, so a fully running unit may displace partly running
-    # ones.
+    # During cluster startup, no node has acted on its reported units yet. A unit that runs completely may
+    # therefore displace conflicting units that run only in part.
     displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
     if displaces and complete and not standby:
         while conflicts:
@@ -144,7 +145,10 @@ def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
 
 
 def set_node_stopping(table: Table, nodeid: int) -> None:
-    """Take a member's work away as a lock of the node would, but only for this ring."""
+    """Mark a member as shutting down.
+
+    Its services move as if it were locked, but the mark ends with the ring.
+    """
     table.stopping |= {nodeid}
     table.mark_all_groups()
 
@@ -157,7 +161,11 @@ def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
 
 
 def retain_active(table: Table) -> None:
-    """Take the members' rows for their reports, because one of them runs release 1.4.0 or has no ledger."""
+    """Restrict this partition to the instances that the table shows as possibly active on its members.
+
+    This replaces the members' `Keep` messages if some member sends none, because it runs release 1.4.0 or has
+    no ledger.
+    """
     if table.retained is None:
         table.retained = frozenset(
             instance
@@ -168,7 +176,7 @@ def retain_active(table: Table) -> None:
 
 
 def retain(table: Table, instances: Iterable[int]) -> None:
-    """Allow a restricted partition to run these instances, too."""
+    """If `Table.retained` restricts this partition, allow it to run these instances as well."""
     groups = {table.cluster.instances[number].group for number in instances}
     if table.retained is not None:
         table.retained = table.retained.union(instances)
@@ -178,7 +186,7 @@ def retain(table: Table, instances: Iterable[int]) -> None:
 
 
 def lift_retention(table: Table) -> None:
-    """Allow this partition to run all instances again. Called once no other partition can run any."""
+    """Allow this partition to run all instances again, by removing the restriction `Table.retained`."""
     if table.retained is not None:
         table.mark_all_units()
     table.retained = None
@@ -256,7 +264,10 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
 
 
 def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) -> None:
-    """Set or clear a unit's fault. Only external components set one; the runner handles the others."""
+    """Set or clear a unit's fault.
+
+    An error report sets the fault only for an external component. The runner recovers all other components.
+    """
     unit, state = table.cluster.units[report.unit], table.units[report.unit]
     component = unit.components[report.component]
     if isinstance(report, ErrorCleared):
@@ -277,7 +288,7 @@ def repair_unit(table: Table, unit: int) -> None:
 
 
 def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
-    """Set or delete a node attribute. Reschedule the node's replicas, as it may be a promotion score."""
+    """Set or delete a node attribute. If it may be a promotion score, reschedule the node's replicas."""
     may_be_score = not key.persistent or (table.all_have_ledger and key.name.startswith(SCORE_PREFIX))
     if table.attributes.put(key, value, time, if_newer=if_newer) and may_be_score:
         for unit in table.cluster.units:
