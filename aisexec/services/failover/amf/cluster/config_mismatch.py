@@ -1,7 +1,8 @@
 """Ring members whose amf.conf differs from the agreed one.
 
-The other nodes treat such a member as lost. It stops its services and sends `MismatchIdle`, after which they
-take them over. It ignores their messages, so it discards its table as in a restart.
+The other nodes treat such a mismatched member as lost. The member stops its services and sends
+`MismatchIdle`, and the other nodes then take those services over. The member ignores the other nodes'
+messages, so it discards its table as if it had restarted.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ class Coordinator:
         self._handshake = handshake
         self._startup_timer: Alarm | None = None
         self._due_phase: Phase | None = None
-        """The phase whose startup timeout has passed, and which only waits for reports."""
+        """The next phase, if the startup timeout has expired but `EnterPhase` is still waiting for nodes."""
         self._announced: Claim | None = None
         """The claim in this node's last `Go`, which may not have been delivered yet."""
 
@@ -53,7 +53,8 @@ class Coordinator:
         status, claim = self._status, self._takeover.claim
         if not (status.synchronised and status.is_coordinator) or self._ledger.decision.is_deciding:
             return
-        # A member's `Keep` precedes its hello. Placement without it would move what that member holds.
+        # Each member sends `Keep` before its hello, so `Go` waits for all hellos. Without a member's `Keep`,
+        # the scheduler would move the services that the member holds.
         needs_reports = claim is Claim.OWN and status.all_report and bool(status.table.cluster.units)
         is_early = self._handshake.is_waiting or (needs_reports and not self._handshake.has_all_hellos)
         if claim is not self._announced and not (claim and is_early):
@@ -118,11 +119,12 @@ class Coordinator:
         self.update()
 
     def _enter_due_phase(self) -> None:
-        """Advance the startup after its timeout, unless a node may still run services of which none knows."""
+        """Send `EnterPhase` after the timeout, unless a node may run services that the table lacks."""
         table, phase = self._status.table, self._due_phase
         if phase is None or phase <= table.phase:
             return
-        # No timeout replaces a member's report, or stops the services of a node without a lease.
+        # The timeout does not replace a member's report. Nor does it prove that an absent node without a
+        # lease has stopped its services.
         if table.phase is Phase.GATHERING and (table.unreported or self._handshake.is_waiting):
             return
         if all(map(self._takeover.is_released, table.absent_without_lease)):

@@ -1,4 +1,4 @@
-"""The failback delay, which the node that a service is due to return to measures on its own clock."""
+"""Times the failback delay. The node that a service is to return to measures the delay on its own clock."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class FailbackTimers:
         self._units: list[tuple[Unit, float]] = []
         """The local units of `_cluster` that have a failback delay, each with that delay."""
         self._deadlines: dict[str, float] = {}
-        """When each waiting unit is due, by name."""
+        """The time at which the delay of each waiting unit ends, by unit name."""
         self._alarm: Alarm | None = None
 
     def update(self) -> None:
-        """Follow the table: start and cancel delays, and report those that have passed."""
+        """Start and cancel delays as the table says, and send `FailbackDue` when a delay has ended."""
         table, now = self._status.table, self._context.now
         if table.cluster is not self._cluster:
             self._cluster = cluster = table.cluster

@@ -1,7 +1,7 @@
-"""The first part of a shutdown, in which the scheduler moves each service away as for `aisctl node standby`.
+"""The first phase of a node's shutdown, in which the scheduler moves the node's services elsewhere.
 
-That needs the cluster. As soon as it cannot go on, the node stops what is left by itself, and `NodeLeaving`
-releases all of that at once.
+The services move as for `aisctl node standby`, which requires a working cluster. If the handover cannot
+continue, the node stops its remaining services itself, and `NodeLeaving` releases them all at once.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ from aisexec.services.failover.amf.table.records import Phase
 
 
 class Handover:
-    """Decides for how long a node that shuts down follows its assignments. Calls `on_overdue` to be asked."""
+    """Decides how long a node that is shutting down keeps following its assignments.
+
+    Calls `on_overdue` after HANDOVER_WAIT_MAX, so that the supervisor calls `update` again.
+    """
 
     def __init__(
         self, status: NodeStatus, send: Send, local: LocalUnits, on_overdue: Callable[[], None]
@@ -29,7 +32,10 @@ class Handover:
         self._local = local
         self._on_overdue = on_overdue
         self._deadline: Alarm | None = None
-        """Set for the whole handover, and pending for HANDOVER_WAIT_MAX."""
+        """The timer for HANDOVER_WAIT_MAX.
+
+        It stays set after it has fired, and is None outside a handover.
+        """
 
     @property
     def is_running(self) -> bool:
@@ -39,14 +45,18 @@ class Handover:
     def begin(self) -> None:
         """Ask the cluster to move this node's services, if every member can apply that request."""
         status, host = self._status, self._local.host
-        if self._runs_proxied:  # only mode STOP terminates such components before their proxy
+        if self._runs_proxied:
+            # Skip the handover, because only mode STOP terminates proxied components before their proxy.
             return
         if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
             self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)
             self._send(NodeStopping(status.ring_seq))
 
     def update(self, mode: Mode) -> None:
-        """End the handover if it is complete or stuck. `mode` is what the node would do if it stayed."""
+        """End the handover if it is complete or stuck.
+
+        `mode` is the mode that would apply without the shutdown.
+        """
         if self._deadline is None:
             return
         units = [unit for unit in self._local.neighbours.units.values() if unit.config.nodeid]

@@ -1,11 +1,12 @@
-"""The hello handshake, which delays new assignments until every member has compared the table with reality.
+"""The hello handshake, which delays new assignments until each member has checked the table.
 
-The table that wins a merge may be outdated: the nodes that knew a newer one may have restarted since, leaving
-only their guards to know what runs. So each member sends `Hello` after synchronisation. A member that is
-unsure sends another once it has reported what it runs.
+The table that wins a merge may be outdated. The nodes that had a newer table may have restarted their
+daemons, so that only their guards know what runs. Each member therefore sends `Hello` after synchronisation.
+The hello is "sure" if the table shows everything that may be active on the member. Otherwise it is "unsure",
+and the member sends a sure one after it has reported its services.
 
-The ledger judges only absent nodes, so it cannot replace this wait. It does keep the members' leases running
-meanwhile. No timeout ends the wait for a member, whatever its amf.conf.
+The ledger cannot replace this wait, because it decides only about absent nodes. It does let the members renew
+their leases during the wait. The wait has no timeout, even for a member with a different amf.conf.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ class Handshake:
         self._ring = 0
         self._received: set[int] = set()
         self.sent_unsure = False
-        """True if this node's latest hello was unsure, so that it owes another."""
+        """True if this node's latest hello was unsure, so that it must send another."""
 
     @property
     def is_waiting(self) -> bool:
-        """True while a member's sure hello is awaited."""
+        """True while at least one awaited member has not sent a sure hello."""
         return bool(self._status.awaited)
 
     @property
@@ -48,16 +49,16 @@ class Handshake:
     def start(self, members: Set[int]) -> None:
         """Begin waiting for a sure hello from each of these members.
 
-        A table that has had no `Go` shows nothing for certain, even if it has never had quorum. So all
-        members are awaited then.
+        If the coordinator has not allowed work on this table with `Go`, the table may lack running services,
+        even if its nodes never had quorum. In that case this node waits for all members.
         """
         status, table, ledger = self._status, self._status.table, self._ledger
         if status.participates and table.cluster.units:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             if not table.may_assign:
                 members = {*members, *(table.present & ledger.members), *table.mismatched}
-        # A node has the durable state service exactly if it has a quorum provider. Without one, its
-        # partition runs services regardless of the others, so its hello is not worth waiting for.
+        # A node has the durable state service if and only if it has a quorum provider. A node without a
+        # provider runs services regardless of other partitions, so waiting for its hello would gain nothing.
         status.awaited = set(members & self._context.members_with(DURABLE))
         self._ring = status.ring_seq & LOW_32_BITS
         self.sent_unsure = False

@@ -1,7 +1,7 @@
 """This node's report of the services that it holds (rule REPORT in docs/internals/ledger.md).
 
-While an absent node may still run services, a partition may start only those that its members report. No
-table is evidence for that, because the table that has won a merge may be outdated.
+While an absent node may still run services, a partition may start only the services that its members report
+as held. The table cannot replace these reports, because the table that won a merge may be outdated.
 """
 
 from __future__ import annotations
@@ -15,21 +15,22 @@ from aisexec.services.failover.amf.table.state import is_adoptable
 
 
 class Holdings:
-    """The instances that are active on this node, or that a term has assigned to it."""
+    """Tracks and reports the instances that are active on this node, or were assigned to it during a term."""
 
     def __init__(self, status: NodeStatus, send: Send, local: LocalUnits) -> None:
         self._status = status
         self._send = send
         self._local = local
         self._assigned: set[str] = set()
-        """The names of the instances that a term has assigned to this node.
+        """The names of the instances that were assigned to this node during a term.
 
-        Invariant: no other partition has seen their release, and this node's lease has not expired since.
+        Invariant: no other partition has seen this node release them, and this node's lease has not expired
+        since they were assigned.
         """
         self._reported: set[int] = set()
 
     def record(self) -> None:
-        """Note what is assigned to this node, because the `Go` that has allowed it is about to end."""
+        """Record this node's active assignments before a new ring or `Go` changes what is permitted."""
         table, here, assigned = self._status.table, self._status.nodeid, set()
         for number in self._local.runners:
             if here not in table.hosts(table.cluster.units[number]):
@@ -49,9 +50,10 @@ class Holdings:
         self._reported = set()
 
     def report(self, *, is_void: bool) -> None:
-        """Send `Keep` for the held instances that this ring has not heard of.
+        """Send `Keep` for the held instances that have not been reported in this ring.
 
-        If `is_void`, what still runs is no evidence: it may have failed to stop after the lease.
+        If `is_void` is set, an instance does not count as held merely because it runs: it may have failed to
+        stop when the lease expired.
         """
         status, table = self._status, self._status.table
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
@@ -61,7 +63,7 @@ class Holdings:
             self._send(Keep(status.ring_seq, tuple(sorted(missing))))
 
     def _active(self) -> Iterator[int]:
-        """Yield the instances that the guard runs under its lease, also for an earlier daemon."""
+        """Yield the instances that the guard runs under its lease, including those of an earlier daemon."""
         for unit in self._local.neighbours.units.values():
             claim = unit.claim if unit.running and is_adoptable(unit.group) else None
             if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):

@@ -1,7 +1,8 @@
 """The end of maintenance, and the persistence of administrative state.
 
-Services on a node in maintenance need no lease, so no other node may take them over. This lasts until the
-node itself sends `LeaseConfirmed`, as it may have been lost before the command to end maintenance reached it.
+Services on a node in maintenance run without a lease, so no other node may take them over. After maintenance,
+that remains true until the node itself sends `LeaseConfirmed`. The reason is that the node may have been lost
+before the command that ended maintenance reached it.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ class Maintenance:
         return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
 
     def confirm_lease(self) -> None:
-        """Send `LeaseConfirmed` if the table still lacks it. The guard must be enforcing a lease."""
+        """Send `LeaseConfirmed` if the table marks this node as unleased.
+
+        The guard must already enforce a lease.
+        """
         table, nodeid = self._status.table, self._status.nodeid
         if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
             confirmation = self._current_confirmation(nodeid), table.cluster.digest
@@ -55,7 +59,10 @@ class Maintenance:
             self._status.table.nodes[sender].unleased = False
 
     def send_newer_admin_state(self) -> None:
-        """Multicast this node's state file if it has news for the table, as after a restart or partition."""
+        """Multicast this node's state file if it has newer settings than the table.
+
+        That can happen after a restart or a partition.
+        """
         content = self._context.machine.load(ADMIN_STATE_FILE)
         if has_news(self._status.table, content):
             self._send(AdminState(content))
@@ -76,9 +83,10 @@ class Maintenance:
         self.read()
 
     def persist_if_changed(self) -> None:
-        """Update the state file if the table has changed, unless the table has yet to get the file's news."""
+        """Update the state file if the table has changed, unless the file has newer settings."""
         table = self._status.table
-        # A table without services may know no node by name, and would erase the nodes' maintenance.
+        # A table without services may lack the nodes' names. Writing it would erase the nodes' maintenance
+        # settings from the file.
         if table.cluster.units and table.admin_time and self._persisted != self._version:
             self._persisted = self._version
             content = self._context.machine.load(ADMIN_STATE_FILE)

@@ -1,6 +1,7 @@
-"""Finds out whether services may continue after a pause of the machine has let their lease expire.
+"""Decides whether services may continue when the lease has expired because the machine was paused.
 
-Meanwhile the guard keeps them frozen, or has stopped them (docs/internals/amf.md, "Pauses").
+Until that is decided, the guard keeps the services frozen, unless it has already stopped them. See "Pauses"
+in docs/internals/amf.md.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from aisexec.totem.types import LOG_NOTICE
 
 
 class PauseRecovery:
-    """Waits for at most one lease after a pause. Calls `on_failed` if the services have to stop."""
+    """Tries to renew the lease for up to one lease after a pause. Calls `on_failed` if services must stop."""
 
     def __init__(self, context: Context, ledger: Ledger, lease: Lease, on_failed: Callable[[], None]) -> None:
         self._context = context

@@ -1,8 +1,9 @@
 """Re-adoption of the services that the guard has kept running while the daemon restarted.
 
-If the other nodes still have these services in their table, there is nothing to report: to them the node was
-briefly partitioned. If no node remembers them, this node claims them with `NodeRunning`, and keeps those that
-are not active elsewhere. The same happens when a merge replaces this node's table by one that lacks them.
+If the other nodes still have these services in their table, this node need not report anything: to the other
+nodes it was only briefly partitioned. Otherwise this node claims the services with `NodeRunning`, and keeps
+those that are not active elsewhere. It does the same when a merge replaces its table with one that lacks the
+services.
 """
 
 from __future__ import annotations
@@ -21,8 +22,9 @@ from aisexec.services.failover.amf.table.state import is_adoptable
 from aisexec.totem.types import LOG_NOTICE
 
 HELLO_TIMEOUT_MIN: Final = 1.0
-"""Seconds that a claim waits for the other members' hellos, unless the token timeout or half of a separate
-lease is longer.
+"""The minimum number of seconds that a claim waits for the other members' hellos.
+
+The wait is extended to the token timeout, or to half of `totem.lease`, if either is longer.
 """
 
 
@@ -31,9 +33,12 @@ class ReadoptionState(Enum):
 
     NONE = auto()
     PENDING = auto()
-    """Such services run, and are left alone until the table shows them."""
+    """Services run that the table may lack.
+
+    They keep running while this node waits for the table to show them.
+    """
     REFUSED = auto()
-    """Such services cannot be claimed in this ring and have to stop."""
+    """Services run that this node cannot claim in this ring, so they have to stop."""
 
 
 class Readoption:
@@ -111,7 +116,8 @@ class Readoption:
         elif self.has_all_hellos:
             self._cancel_timeout()
             return running
-        elif self._timeout is None:  # a hello is lost if a reload overtakes it
+        elif self._timeout is None:
+            # The wait needs a timeout, because all nodes drop a hello that is delivered after a reload.
             seconds = max(HELLO_TIMEOUT_MIN, token_timeout(self._context), separate_lease(self._context) / 2)
             self._timeout = self._context.call_later(seconds, self._refuse)
         return None

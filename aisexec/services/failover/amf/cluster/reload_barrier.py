@@ -18,7 +18,7 @@ from aisexec.services.failover.amf.runner.local_units import LocalUnits
 class ReloadBarrier:
     """Sends this node's `ReloadApplied`, and collects those of the other members.
 
-    Calls `on_recheck` once after each reload, when the time for all nodes to load the file has passed.
+    Calls `on_recheck` once after each reload, when all nodes have had enough time to load the file.
     """
 
     def __init__(
@@ -48,7 +48,8 @@ class ReloadBarrier:
     def send_if_due(self, is_unsure: Callable[[], bool]) -> None:
         """Send `ReloadApplied` if it is pending and the table shows everything that runs on this node.
 
-        A step of a changed unit counts as unlisted, because the reload may have moved it into a new unit.
+        A component that still runs with its old configuration also delays the message, because the reload may
+        have moved that component into a new unit.
         """
         if self._must_send and not is_unsure() and self._local.runs_only(lambda unit: not unit.runs_outdated):
             self._must_send = False
@@ -60,9 +61,10 @@ class ReloadBarrier:
         self._awaited.discard(nodeid)
 
     def release(self, lost: Set[int]) -> bool:
-        """Let the new units start if they may, and return True if there were any.
+        """Let the new units start if that is safe. Return True if this call has unblocked any unit.
 
-        `lost` holds the nodes that may still run services. A mismatched node among them blocks the start.
+        `lost` holds the non-participating nodes that may still run services. If one of them is a mismatched
+        member, the new units keep waiting.
         """
         new, local = self._local.neighbours.new, self._local
         if not new or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:

@@ -1,7 +1,7 @@
 """Keeps the records of current replicas, so that a stale one is never promoted (docs/internals/replicas.md).
 
-The primary's node changes the record. Every node reports which version its disk has, and whether it can be
-sure that no newer one exists.
+Only the primary's node changes a record. Every node reports which version it has on disk, and whether it is
+certain that no newer version exists.
 """
 
 from __future__ import annotations
@@ -25,13 +25,16 @@ from aisexec.services.ledger.engine import Ledger
 
 POLL_INTERVAL_MIN: Final = 0.005
 POLL_INTERVAL_MAX: Final = 1.0
-"""Seconds between two tests of whether the record is on disk. At the longest, the write is repeated."""
+"""The bounds of the back-off, in seconds, between tests of whether the record is on disk.
+
+Once the interval has reached the maximum, each failed test also repeats the write.
+"""
 START_POLL_INTERVAL: Final = 0.05
 """Seconds between two tests of whether the replica that is to be promoted has started."""
 
 
 class ReplicaKeeper:
-    """This node's part in keeping the records of all services that have one primary.
+    """Maintains, on this node, the replica records of all services that have one primary.
 
     Calls `save` to have the attribute file written again, and `on_progress` when `may_continue` may have
     changed.
@@ -55,9 +58,9 @@ class ReplicaKeeper:
         self._on_progress = on_progress
         stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         self._remembered = {key.name for key in stored}
-        """The attributes of which this node's disk has every version that it has ever reported."""
+        """The attributes for which this node's disk has lost no version that the node has reported."""
         self._certain: dict[str, int] = {}
-        """The services whose newest record this node has known, with the ledger's lineage at that time."""
+        """For each service, the ledger's lineage when this node last knew that its record was the newest."""
         self._on_disk: dict[str, int] = {}
         """The version of each service's record on this node's disk."""
         self._committed: dict[str, ReplicaRecord] = {}
@@ -72,7 +75,10 @@ class ReplicaKeeper:
         self.on_reload()
 
     def on_reload(self) -> None:
-        """Repeat the messages in flight, which all nodes drop because of their digest."""
+        """Allow the messages in flight to be sent again.
+
+        All nodes drop them, because they carry the old digest.
+        """
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
         self._report, self._proposed = None, {}
@@ -94,14 +100,14 @@ class ReplicaKeeper:
                 table.mark_group(group.number)
 
     def on_data_loss_accepted(self, instance: int) -> None:
-        """Take the record that an operator has forced for the newest one."""
+        """Treat the record that an operator has forced as the newest one, and write it to disk."""
         cluster = self._status.table.cluster
         self._certain[cluster.groups[cluster.instances[instance].group].label] = self._ledger.decision.lineage
         self._save()
 
     @property
     def may_continue(self) -> bool:
-        """False while a primary on this node has lost a replica that could still count as current."""
+        """False while a local primary has lost a replica that a stored record may still list as current."""
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
             if self._active_unit(group) is not None:
@@ -114,12 +120,15 @@ class ReplicaKeeper:
 
     @property
     def may_be_fenced(self) -> bool:
-        """True while the absent one of two nodes may fence this one, and take over with what it knows."""
+        """True while the absent peer in a two-node cluster may fence this node and take over.
+
+        The peer would then decide by its own copy of the record.
+        """
         decision = self._ledger.decision
         return self._status.table.retained is not None and decision.requires_fence and not decision.is_sole
 
     def update(self) -> None:
-        """Send the report and the changes of records that are due, and clear local replicas for promotion."""
+        """Send the reports and record changes that are due, and decide which local replicas to promote."""
         status, table = self._status, self._status.table
         if self._groups and status.synchronised and status.participates:
             if table.all_have_ledger:
@@ -144,7 +153,8 @@ class ReplicaKeeper:
     def _poll(self) -> None:
         self._timer = None
         if self._interval == POLL_INTERVAL_MAX and not self._context.machine.is_synced(ATTRIBUTES_FILE):
-            self._save()  # the disk may have been full
+            # Repeat the write, which may have failed because the disk was full.
+            self._save()
         self._interval = min(2 * self._interval, POLL_INTERVAL_MAX)
         self.update()
 
@@ -182,7 +192,10 @@ class ReplicaKeeper:
         return is_complete or record.contenders <= intact or current_voters(self._context).covers(intact)
 
     def _may_peer_continue(self, group: Group) -> bool:
-        """Return True if the primary is on the absent one of two nodes, which nothing keeps from writing."""
+        """Return True if the primary is on the absent peer of a two-node cluster, and may still be writing.
+
+        That is possible if the peer needs no lease and fencing is not required.
+        """
         table, ledger = self._status.table, self._ledger
         if ledger.decision.may_be_replaced(Use.SERVICES) or ledger.decision.requires_fence:
             return False
@@ -192,7 +205,7 @@ class ReplicaKeeper:
         )
 
     def _active_unit(self, group: Group) -> Unit | None:
-        """Return this node's unit if it is the only one that may be active, and is assigned to be."""
+        """Return this node's unit if it is assigned ACTIVE and no other unit of the group may be active."""
         table, instance = self._status.table, group.instances[0]
         for number, one in table.assignments[instance].items():
             unit = table.cluster.units[number]
@@ -206,7 +219,10 @@ class ReplicaKeeper:
         return is_valid and unit is not None and unit.number in table.actives(group.instances[0])
 
     def _has_started_replica(self, group: Group) -> bool:
-        """Return True if the local replica runs. `running` also includes it while it starts or stops."""
+        """Return True if the local replica is fully started.
+
+        `running` alone is also true during a start or stop.
+        """
         units = (self._local.runners[n].unit for n in group.units if n in self._local.runners)
         return any(one.replica and one.replica.name in one.running and one.subject is None for one in units)
 
@@ -215,7 +231,7 @@ class ReplicaKeeper:
         self.update()
 
     def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
-        """Return True if the record is on this node's disk and on enough others for a later quorum to see."""
+        """Return True if the record is on this node's disk, and on enough disks to reach any later quorum."""
         table, context = self._status.table, self._context
         statuses = table.record_statuses(group)
         stored = {nodeid for nodeid, one in statuses.items() if one.stored >= record.version}
@@ -241,7 +257,10 @@ class ReplicaKeeper:
             table.dirty_units.update(group.units)
 
     def _advance(self, group: Group) -> bool:
-        """On the primary's node, send the next version of the record. Return True if none is needed."""
+        """On the primary's node, send the next version of the record if one is needed.
+
+        Return True if this node is the primary and the committed record needs no further change.
+        """
         table, here = self._status.table, self._status.nodeid
         record = table.replica_record(group)
         if not self._is_committed(group, record):
@@ -256,7 +275,8 @@ class ReplicaKeeper:
         if not (is_current or self._is_primary(group)):
             return False
         if record.primary != here and not self._has_started_replica(group):
-            # If the start fails, the other replicas must still count as current.
+            # This node records itself as the primary only after its replica has started. If the start fails,
+            # the other replicas must still count as current.
             if self._start_timer is None or not self._start_timer.pending:
                 self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
             return False
@@ -267,7 +287,7 @@ class ReplicaKeeper:
         return advanced == record
 
     def _withdraw_records(self) -> None:
-        """Delete the records while a member has no ledger, and so promotes without updating them."""
+        """Delete the records, because a member without a ledger promotes without updating them."""
         table = self._status.table
         for group in self._groups:
             if self._ledger.decision.term is not None:
@@ -279,7 +299,7 @@ class ReplicaKeeper:
 
 
 def _followers(table: Table, group: Group) -> set[int]:
-    """Return the members that have the primary, or a running replica that its agent has not barred."""
+    """Return the members that host the primary, or a running standby replica without a negative score."""
     found = set()
     for number, one in table.assignments[group.instances[0]].items():
         unit = table.cluster.units[number]

@@ -15,11 +15,16 @@ INTERRUPTS: Final = "A restart of the daemon interrupts"
 
 
 def restart_obstacle(local: LocalUnits, takeover: Takeover, *, in_maintenance: bool) -> str:
-    """Return why a restart has to stop the services and what to do about it, to follow "because", or ""."""
+    """Return why a daemon restart must stop the services, with advice, or "" if they can keep running.
+
+    The caller puts the text after the word "because".
+    """
     ledger = takeover.ledger
-    if local.runs_dlm:  # dlm_controld would exit with its lockspaces, and the node would have to be fenced
+    if local.runs_dlm:
+        # dlm_controld would exit while it still has lockspaces, and the node would then have to be fenced.
         return "DLM cannot run without the daemon. Choose a time at which they may stop"
-    if in_maintenance:  # the guard knows whether a lease applies
+    if in_maintenance:
+        # Maintenance normally suspends the lease. If a lease still applies, the guard enforces it.
         return ""
     advice = "To keep them running, first run: aisctl maintenance on"
     if local.host.context.map.text(SELF_FENCE_KEY) == "yes":

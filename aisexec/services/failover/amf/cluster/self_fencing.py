@@ -1,4 +1,4 @@
-"""What this node does about services that it cannot stop: it asks to be fenced, or lets itself be reset."""
+"""Handles services that this node cannot stop: the node asks to be fenced, or lets its watchdog reset it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.totem.types import LOG_ERR
 
 
 class SelfFencing:
-    """Tells the ledger of failed stops and of the watchdog, and tells the watchdog when it may be fed."""
+    """Tells the ledger about failed stops and the watchdog, and decides when the watchdog may be fed."""
 
     def __init__(
         self, status: NodeStatus, local: LocalUnits, takeover: Takeover, lease: ServiceLease, watchdog: Wd

@@ -56,9 +56,9 @@ class ServiceLease:
         self.is_unlimited = False
         """True if the last lease that this daemon has given the guard has no end."""
         self._inherited_end: float | None = None
-        """The latest end of the lease that an earlier daemon has given the guard."""
+        """The latest time at which the lease that an earlier daemon gave the guard is allowed to end."""
         self._inputs: object = None
-        """What `_update_limit` depends on, when it last ran."""
+        """The inputs of `_update_limit` at its last run, so that it runs again only when they change."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
 
     @property
@@ -67,14 +67,16 @@ class ServiceLease:
 
     @property
     def _runs_services(self) -> bool:
-        """False during the search for strays, which makes the node busy but needs no lease."""
+        """True if services may run here. The search for strays makes the node busy, but needs no lease."""
         return self._local.is_busy and self._local.strays.is_search_finished
 
     @property
     def _keeps_inherited_work(self) -> bool:
-        """True if the table shows the units that an earlier daemon has left, and the ledger lets them stay.
+        """True if the lease may be renewed for services that an earlier daemon started.
 
-        Re-adoption ends only with `Go`, which may wait for another member for longer than a lease.
+        The table must show those services, and the ledger must allow this node to hold them. The renewal
+        cannot wait for re-adoption to end, because that takes a `Go`, which another member may delay for
+        longer than a lease.
         """
         readoption, local = self._readoption, self._local
         if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
@@ -83,7 +85,11 @@ class ServiceLease:
 
     @property
     def _may_wait_after_pause(self) -> bool:
-        """False with a watchdog, which would reset a node that waits, and which lets time replace a fence."""
+        """True if the services may stay frozen after a pause while this node tries to renew its lease.
+
+        A node with a watchdog never waits. The watchdog would reset it, and the other nodes may take over
+        after the reset time without fencing it.
+        """
         return self._local.is_busy and not (self._readoption.is_pending or self._takeover.has_watchdog)
 
     @property
@@ -92,7 +98,10 @@ class ServiceLease:
         return self._takeover.may_be_replaced and self.lease.seconds <= 0
 
     def update(self) -> None:
-        """Rule LEASE: renew only in a settled term, and lift the limit only if every charter does."""
+        """Apply the ledger's rule LEASE.
+
+        The lease is renewed only in a settled term, and is unlimited only if every charter allows that.
+        """
         status, decision = self._status, self._takeover.ledger.decision
         may_hold = status.synchronised and status.participates and decision.may_hold
         inputs = (
@@ -105,7 +114,7 @@ class ServiceLease:
             self._update_limit()
 
     def start_if_needed(self) -> None:
-        """Start renewing the lease if this node has been assigned work, or may keep what it has."""
+        """Start renewing the lease if this node has work, or may keep the services of an earlier daemon."""
         if not self.lease.is_running and (self._has_work or self._keeps_inherited_work):
             self.lease.start()
         if self._readoption.is_pending and self._inherited_end is None:
@@ -113,9 +122,11 @@ class ServiceLease:
             self._limit_inherited_lease()
 
     def _limit_inherited_lease(self) -> None:
-        """End an earlier daemon's lease in time: it may be unlimited for a reason that no longer holds.
+        """End the lease that an earlier daemon gave the guard, unless this daemon renews it in time.
 
-        The guard does not tell when its lease ends, so sending it a later time than now could extend it.
+        That lease may be unlimited for a reason that no longer holds. The guard does not report when its
+        lease ends, so sending it any future time could extend the lease. This method therefore waits for the
+        deadline, and then sends the current time.
         """
         context, ledger = self._context, self._takeover.ledger
         assert self._inherited_end is not None
@@ -127,13 +138,16 @@ class ServiceLease:
             context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
         else:
             context.machine.programs.lease(context.now)
-            self._local.give_up()  # the guard says nothing if it is between a stop and a restart
+            # The guard reports no expiry if nothing runs, as between a component's stop and its restart. So
+            # the units are told directly.
+            self._local.give_up()
 
     def _update_limit(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
         status, before = self._status, self._status.in_maintenance
         if self._readoption.is_pending and not status.is_ready:
-            return  # the guard keeps the earlier daemon's lease until the table shows what runs here
+            # The guard keeps the earlier daemon's lease until the table shows what runs here.
+            return
         is_wanted = status.table.is_in_maintenance(status.nodeid)
         status.in_maintenance = is_wanted and Use.SERVICES in self._takeover.ledger.decision.unleased
         if self._readoption.is_pending:
@@ -141,7 +155,9 @@ class ServiceLease:
                 seconds = self._takeover.ledger.decision.lease
                 self._extend_guard_lease(self._context.rotation_began_at + seconds)
         elif self._runs_services and not self.lease.is_running and self._takeover.may_be_replaced:
-            self.lease.start()  # it expired while it was not needed
+            # The lease expired while no other node could take over. Now one can, so the lease is needed
+            # again.
+            self.lease.start()
         if self._guard_lease_end and not self._readoption.is_pending:
             self._extend_guard_lease(self._guard_lease_end)
 

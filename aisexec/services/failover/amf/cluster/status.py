@@ -16,9 +16,9 @@ class Lifecycle(Enum):
     STARTING = auto()
     """The guard has not yet reported what runs on this node."""
     STARTING_STOP_DEFERRED = auto()
-    """The daemon was told to stop while STARTING. No other node counts on this one."""
+    """The daemon was told to stop while STARTING, and no other node needs a `NodeLeaving` message from it."""
     STARTING_LEAVING = auto()
-    """The daemon was told to stop while STARTING, and other nodes count on this one."""
+    """The daemon was told to stop while STARTING, and the other nodes need its `NodeLeaving` message."""
     RUNNING = auto()
     LEAVING = auto()
     """The services are being stopped, after which the node sends `NodeLeaving`."""
@@ -62,12 +62,18 @@ class NodeStatus:
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
     all_report: bool = False
-    """True if every participating member sends `Keep`. Otherwise their rows in the table stand for that."""
+    """True if every participating member sends `Keep`.
+
+    Otherwise the table's assignments replace those reports.
+    """
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
     lifecycle: Lifecycle = Lifecycle.STARTING
     awaited: set[int] = field(default_factory=set)
-    """The members whose sure hello is outstanding. Nothing is assigned until there are none."""
+    """The members that have yet to send a sure hello (see hello.py).
+
+    No work is assigned until the set is empty.
+    """
 
     def advance(self, event: LifecycleEvent) -> None:
         """Apply an event to the lifecycle."""

@@ -15,24 +15,27 @@ from aisexec.services.failover.amf.drivers.environment import Host
 
 
 class StopTimes:
-    """Estimates stop times from amf.conf and this node's agents. Calls `on_read` when it knows them all."""
+    """Estimates stop times from amf.conf and from the metadata of the OCF agents on this node.
+
+    Calls `on_read` when all the metadata has been read.
+    """
 
     def __init__(self, host: Host, status: NodeStatus, on_read: Callable[[], None]) -> None:
         self._host = host
         self._status = status
         self._on_read = on_read
         self._metadata: dict[str, str] = {}
-        """The metadata of the agents that have no `stop` line, by path."""
+        """The metadata of the agents for which amf.conf sets no `stop` timeout, by the agent's path."""
         self._requests: dict[str, int] = {}
         self.is_read = False
         """True once the metadata of all agents in the current amf.conf is known."""
         self._of_nodes: dict[int, float] = {}
         """A cache for `of_node`."""
         self._before_reload: dict[int, float] = {}
-        """The times of the nodes that have missed a reload, and so still follow an earlier amf.conf."""
+        """The stop times of the nodes that have missed a reload, and so still use an earlier amf.conf."""
 
     def on_reload(self) -> None:
-        """Forget the times of the previous amf.conf, for the nodes that have loaded the new one."""
+        """Discard the cached stop times, except those of absent nodes, which still use the old amf.conf."""
         informed = self._status.table.present | {self._status.nodeid}
         self._before_reload |= {node: time for node, time in self._of_nodes.items() if node not in informed}
         self._of_nodes, self.is_read = {}, False
@@ -44,7 +47,10 @@ class StopTimes:
             self._of_nodes.pop(nodeid, None)
 
     def read(self) -> None:
-        """Read the metadata of the agents that have no `stop` line, whichever node they run on."""
+        """Read the metadata of the agents that have no `stop` timeout in amf.conf.
+
+        This includes the agents of units on other nodes.
+        """
         host = self._host
         for number in self._requests.values():
             host.dispatcher.cancel(number)
@@ -72,10 +78,10 @@ class StopTimes:
         return ocf.with_agent_timeouts(agent, self._metadata.get(agent.instantiate[0], "")).times.terminate
 
     def of_node(self, nodeid: int) -> float:
-        """Return the seconds in which everything stops on a node.
+        """Return the seconds that a node needs to stop all its services.
 
-        One agent may succeed only after another has stopped. So the timeouts of a unit add up, and so do
-        those of the units that `after` orders.
+        An agent's stop may be unable to succeed until another agent has stopped. The timeouts within a unit
+        are therefore added up, and so are the timeouts of units that are ordered by `after`.
         """
         if nodeid not in self._of_nodes:
             self._of_nodes[nodeid] = max(sum(self.stages(nodeid)), self._before_reload.get(nodeid, 0.0))
@@ -87,11 +93,11 @@ class StopTimes:
         return node_stop_stages(table.cluster, table.ties.needed, nodeid, self._timeout)
 
     def digest(self, nodeid: int) -> int:
-        """Return a checksum, never zero, of what `of_unit` says about the units of a node."""
+        """Return a non-zero checksum of the stop times (`of_unit`) of a node's units."""
         units = (unit for unit in self._status.table.cluster.units if unit.nodeid == nodeid)
         times = sorted((unit.name, str(time)) for unit in units if (time := self.of_unit(unit)) != 0)
         return zlib.crc32(ascii(times).encode()) or 1
 
     def of_unit(self, unit: Unit) -> float | None:
-        """Return the seconds in which a unit stops, or None if only its node's time is certain."""
+        """Return the seconds that a unit needs to stop, or None if only its node's total time is known."""
         return unit_stop_time(unit, self._status.table.ties.needed)

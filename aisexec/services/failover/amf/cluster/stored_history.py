@@ -1,4 +1,4 @@
-"""Keeps the services' history in a file, for the case that no other node has it when the daemon starts."""
+"""Stores the services' history in a file, so that the history survives a restart of all daemons."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ from aisexec_ipc.layouts.amf import Entity, HaState
 HISTORY_FILE: Final = "amf_history"
 
 STORE_DELAY: Final = 1.0
-"""The seconds for which a write is put off, so that it does not hold up the files that a failover needs."""
+"""Seconds by which a write is deferred, so that it does not delay the disk writes that a failover needs."""
 
 
 class _Entry(NamedTuple):
-    """An event by names, which outlast a change of amf.conf. That of a unit has no instance."""
+    """A stored event.
+
+    It uses names, which survive a change of amf.conf. `instance` is "" for a unit's event.
+    """
 
     time: int
     instance: str
@@ -66,7 +69,7 @@ class StoredHistory:
         self.update()
 
     def update(self) -> None:
-        """Write the file, or arrange for that, if the history has changed."""
+        """Write the file if the history has changed: at once during shutdown, else after STORE_DELAY."""
         history = self._status.table.history
         if not history or history[-1] == self._newest:
             return

@@ -41,8 +41,8 @@ RESTARTED: Final = "node restarted"
 class Supervisor:
     """Sets the runner's mode, and sends this node's `Hello`, `NodeIdle`, `NodeRunning` and `NodeLeaving`.
 
-    Its handlers only change state. The engine calls `settle` after each input, or when `on_change` asks for
-    it.
+    The handlers only change state. The engine calls `settle` after each input, and whenever this class calls
+    `on_change`.
     """
 
     def __init__(
@@ -80,7 +80,10 @@ class Supervisor:
         self._report_in_ring: int | None = None
         """The ring in which this node has sent a report that has not been delivered yet."""
         self._left_in_ring: int | None = None
-        """The ring in which `NodeLeaving` was delivered. It counts only for that ring, so it is repeated."""
+        """The ring in which this node's `NodeLeaving` was delivered.
+
+        The message must be repeated in a new ring.
+        """
         self._lease_expired_at = float("-inf")
         self._report_delay: Alarm | None = None
         self._unfencing = takeover.ledger.fences.unfencing
@@ -122,13 +125,15 @@ class Supervisor:
         self._on_change()
 
     def settle(self, units: Iterable[int]) -> bool:
-        """Bring the lease, the local units and this node's reports into line with the state.
+        """Update the lease, the local units and this node's reports to match the current state.
 
-        `units` are those whose rows have changed. Return True if the mode has changed, which affects all.
+        `units` are the units whose entries in the table have changed. Return True if the mode has changed, in
+        which case all units have been re-evaluated.
         """
         self.update_lease()
         has_new_mode = self.update_mode()
-        self.service_lease.update()  # re-adoption may have ended
+        # Update the lease again, because `update_mode` may have ended re-adoption.
+        self.service_lease.update()
         self._start_and_confirm_lease()
         are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
         if are_all_due:
@@ -142,7 +147,11 @@ class Supervisor:
         return has_new_mode
 
     def update_lease(self) -> None:
-        """Follow the ledger's decision. A lease that has lapsed is renewed without what it has covered."""
+        """Apply the ledger's decision to the lease.
+
+        If the lease has lapsed, this node first gives up its assignments, which other nodes may have taken
+        over.
+        """
         lease = self.service_lease
         if not lease.lease.valid and lease.has_lapsed and not lease.pause_recovery.is_waiting:
             self.holdings.forget()
@@ -159,16 +168,20 @@ class Supervisor:
 
     @property
     def may_run_unleased(self) -> bool:
-        """False once this node's guard is known to enforce a lease, or to run nothing."""
+        """True unless this node's guard is known to enforce a lease or to run nothing."""
         lease = self.service_lease
         if lease.lease.is_running and not (lease.is_unlimited or self.readoption.is_pending):
             return False
         return not self._local.is_known or self._local.is_busy
 
     def _update_wish(self) -> None:
-        """Ask for no lease while the table, or the file until the table has its news, shows maintenance."""
+        """Decide whether this node asks the ledger to let it run without a lease, as maintenance requires.
+
+        After a daemon restart, the value from the state file stays in effect until the table is up to date.
+        """
         status = self._status
-        if not status.participates:  # this node gets no work, and would not hear that maintenance has ended
+        if not status.participates:
+            # A mismatched node gets no work, and would ignore the command that ends maintenance.
             self._takeover.wants_unleased = False
         elif status.table.is_in_maintenance(status.nodeid):
             self._takeover.wants_unleased = True
@@ -176,7 +189,7 @@ class Supervisor:
             self._takeover.wants_unleased = False
 
     def on_start(self) -> None:
-        """Keep this node's maintenance, so that a restart of the daemon changes no charter."""
+        """Read this node's maintenance from the state file, so that a restart does not change the charter."""
         self._takeover.wants_unleased = self.maintenance.read()
 
     def _report_holdings(self) -> None:
@@ -190,7 +203,8 @@ class Supervisor:
         self._must_report_idle, self._idle_reason = True, reason
 
     def _on_readoption_refused(self) -> None:
-        if self._status.is_ready:  # otherwise the units stop anyway
+        # If the table does not count this node as ready, the mode becomes STOP and the units stop anyway.
+        if self._status.is_ready:
             self.void_assignments("services could not be re-adopted")
         self.recheck()
 
@@ -199,8 +213,8 @@ class Supervisor:
         self.holdings.forget()
         now = self._context.now
         if now < self._lease_expired_at + RENEWAL:
-            # A ring of one node delivers without the token, which alone renews the lease. Without this delay
-            # the node would get work and lose it again in a tight loop.
+            # Only a token rotation renews the lease, but a ring of one node delivers messages without the
+            # token. Without this delay, the node would get work and lose it again in a tight loop.
             self._report_delay = self._context.call_later(RENEWAL, self.recheck)
         self._lease_expired_at = now
         self.recheck()
@@ -245,7 +259,7 @@ class Supervisor:
         return self._report_in_ring == self._status.ring_seq
 
     def _report_if_due(self) -> None:
-        """Tell the cluster what runs on this node, if the table is wrong about it and the answer is known."""
+        """Report what runs on this node, if the table is out of date and the guard has said what runs."""
         status, local = self._status, self._local
         if not (status.synchronised and local.is_known):
             return
@@ -271,11 +285,14 @@ class Supervisor:
 
     def _claim_running_units(self) -> None:
         local = self._local
-        if local.strays.stuck and not self._status.is_leaving:  # this node cannot become idle
+        if local.strays.stuck and not self._status.is_leaving:
+            # A stray cannot be stopped, so this node cannot report that it is idle. It claims the stray
+            # instead.
             self._must_report_idle = False
             self.readoption.start()
             self.update_mode()
-        # A claim names every unit that is doing work, and a stray once its stop has failed.
+        # `NodeRunning` must list every unit that is doing work, including the units of strays that could not
+        # be stopped. So it waits until the search for strays has finished.
         is_complete = local.runs_only() and local.strays.is_search_finished
         may_claim = is_complete and local.host.mode is not Mode.STOP
         if may_claim and (units := self.readoption.claim()) is not None:
@@ -283,7 +300,8 @@ class Supervisor:
 
     def _report(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
         self._report_in_ring = message.ring
-        self.maintenance.send_newer_admin_state()  # locks must be known before this node gets work
+        # The stored administrative locks must reach the table before this report lets the node get work.
+        self.maintenance.send_newer_admin_state()
         self._send(message)
 
     def on_report_delivered(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
@@ -327,7 +345,8 @@ class Supervisor:
         if not is_first:
             self._context.log(LOG_WARNING, f"The guard has stopped all services on this node: {event.reason}")
         self.void_assignments(self._idle_reason if is_first else f"stopped by the guard: {event.reason}")
-        self.update_mode()  # first, or the units would start again under their void assignments
+        # The mode must change first. Otherwise the units would start again under their invalid assignments.
+        self.update_mode()
         self._local.on_guard_stopped_all()
         if is_first:
             self._local.search_for_strays()
@@ -339,7 +358,8 @@ class Supervisor:
             self.recheck()
 
     def _on_guard_ready(self) -> None:
-        # Other services may delay the daemon's exit, so an earlier stop request must still prevent starts.
+        # Other services of the executive may delay the daemon's exit. A stop request that arrived before the
+        # guard was ready is therefore repeated now, so that no unit starts in the meantime.
         must_stop = not self._status.is_guard_ready and self._status.lifecycle is not Lifecycle.STARTING
         self._status.advance(LifecycleEvent.GUARD_READY)
         if must_stop:
@@ -368,7 +388,8 @@ class Supervisor:
         in_maintenance = self.maintenance.read()
         if restart_obstacle(self._local, takeover, in_maintenance=in_maintenance):
             return False
-        # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
+        # Until all members are synchronised, `DaemonRestarting` may not be sent before the daemon exits. The
+        # other nodes would then fence this node.
         is_safe_from_fencing = (
             self.readoption.has_all_hellos or not takeover.ledger.fences.fencing.config.is_configured
         )
@@ -376,7 +397,10 @@ class Supervisor:
 
     @property
     def is_stopping(self) -> bool:
-        """True during shutdown, while services still run or `NodeLeaving` can be and has yet to be sent."""
+        """True during shutdown while services still run, or while `NodeLeaving` is still to be delivered.
+
+        The daemon waits for that message only while the ring is synchronised.
+        """
         status = self._status
         is_unfinished = status.is_leaving and status.lifecycle is not Lifecycle.LEFT
         return is_unfinished and (self._local.is_busy or status.synchronised)

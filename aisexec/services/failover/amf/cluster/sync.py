@@ -47,7 +47,7 @@ class TableSync:
         self._origin = Origin(0, context.nodeid)
         self._has_diverged = False
         self._unconfirmed: set[int] = set()
-        """The members that have sent nothing under the amf.conf that this node loaded last."""
+        """The members from which no message has arrived with the digest of this node's latest amf.conf."""
         self._delivered = 0
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
@@ -78,12 +78,18 @@ class TableSync:
         self.restart_if_running()
 
     def restart_if_running(self) -> None:
-        """Announce the current table. The definitions service may replace it before AMF's turn comes."""
+        """Restart a running exchange with the current table.
+
+        The definitions service synchronises before AMF, and may replace the table after the exchange was set
+        up.
+        """
         trans, here = self._trans, self._context.nodeid
         if trans is None:
             return
         origin = Origin(0, here)
-        if self._origin.ring_seq:  # nodes that have reloaded differently hold different tables
+        if self._origin.ring_seq:
+            # The origin includes the digest and the reloads, because nodes from the same ring hold different
+            # tables if they have reloaded differently.
             origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
         self._exchange = self._new_exchange(self._ring, origin)
 
@@ -110,9 +116,10 @@ class TableSync:
     def _candidates(
         self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
     ) -> Sequence[Version[SnapshotEntry]]:
-        """Return the versions that may win. A table without services never outvotes one that has them.
+        """Return the versions of the table that may win.
 
-        The definitions service has already applied any removal of all services.
+        A table without services never beats one with services. That cannot undo an intended removal of all
+        services, because the definitions service has already applied such a removal on every member.
         """
         return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
 
@@ -143,11 +150,17 @@ class TableSync:
 
     @property
     def is_consistent(self) -> bool:
-        """True if all members are known to apply the same messages. Otherwise two could run one service."""
+        """True if all members are known to apply the same messages.
+
+        Otherwise two nodes could run one service.
+        """
         return not (self._has_diverged or self._unconfirmed)
 
     def on_reload(self) -> None:
-        """Record a reload. Nodes that load a file at different positions have dropped different messages."""
+        """Record a reload and its position in the message order.
+
+        Nodes that load a file at different positions have dropped different messages, so their tables differ.
+        """
         self._reloads = zlib.crc32(f"{self._delivered} {self._digest}".encode(), self._reloads)
         self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}
 
@@ -160,7 +173,7 @@ class TableSync:
         return True
 
     def request_comparison(self) -> None:
-        """Force a new ring soon, because the members' files differ or have differed since the last one."""
+        """Force a new ring soon, because the members' amf.conf files differ or did so during this ring."""
         self._has_diverged = True
         if self._compare_timer is None:
             self._compare_timer = self._context.call_later(MISMATCH_GRACE_TIME, self._on_grace_time_over)
@@ -171,7 +184,8 @@ class TableSync:
         return self._compare_timer is not None
 
     def _on_grace_time_over(self) -> None:
-        # If another node has just forced a ring, wait: forcing one during GATHER would drop all members.
+        # If another node has just forced a new ring, wait. Forcing one during Totem's GATHER state would drop
+        # all other members from the membership.
         if self._context.is_up_to_date:
             self._force_new_ring()
         else:
@@ -185,7 +199,11 @@ class TableSync:
 
 
 def _precedence(version: Version[SnapshotEntry], digests: Mapping[int, int]) -> tuple[int, int, int, int]:
-    """Return a sort key that prefers the newest quorate ring, the commonest amf.conf, then more members."""
+    """Return a sort key for versions of the table, by which the winner sorts first.
+
+    The newest quorate ring wins. Ties go to the most common amf.conf, and then to the version with more
+    members.
+    """
     lowest = min(version.members)
     same_file = sum(digest == digests[lowest] for digest in digests.values())
     return -version.quorate_ring, -same_file, -len(version.members), lowest

@@ -24,7 +24,7 @@ from aisexec.totem.types import LOG_NOTICE
 
 
 class Takeover:
-    """AMF's side of the ledger. Calls `on_change` when its state has changed by itself."""
+    """AMF's interface to the ledger. Calls `on_change` when the engine has to re-evaluate the state."""
 
     def __init__(
         self, local: LocalUnits, status: NodeStatus, send: Send, ledger: Ledger, on_change: Callable[[], None]
@@ -42,25 +42,26 @@ class Takeover:
         self.wants_unleased = self.has_failed_stop = False
         self._reset_time = 0.0
         self._without_ledger: set[int] = set()
-        """The nodes that had no quorum provider when they were last present. Only the table knows of their
-        maintenance.
+        """The nodes that had no quorum provider when they were last members.
+
+        They have no ledger, so only the table records whether they are in maintenance.
         """
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
         self._stages, self._digest = (0.0, 0.0), 0
-        """The longest `StopTimes.stages` of all versions of amf.conf under which something may run here."""
+        """The maximum of `StopTimes.stages` over each amf.conf whose components may still run here."""
         self._awaits_outdated = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
         self._workload: Counter[int] = Counter()
         self._planned_for: object = None
         self._early: list[tuple[float, Group]] = []
-        """The groups that may start before the absent nodes are released, and when. The latest is first."""
+        """The groups that may start before the absent nodes are released, with start times, latest first."""
         self._timer: Alarm | None = None
 
     # What the ledger needs to know.
 
     def update_ledger(self, *, may_run_unleased: bool) -> None:
-        """Give the ledger its one value."""
+        """Pass the ledger everything that it needs to know about AMF, as one `facts.Services` value."""
         table = self._status.table
         if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
             self._read_own_stop_times()
@@ -79,7 +80,10 @@ class Takeover:
         self.ledger.set_services(services)
 
     def count_workload(self) -> None:
-        """Count each node's active services, which decide a fence race."""
+        """Count each node's active services.
+
+        The count helps to decide which node wins a two-node fence race.
+        """
         table = self._status.table
         self._workload = Counter(
             unit.nodeid
@@ -90,7 +94,10 @@ class Takeover:
         self._on_change()
 
     def set_reset_time(self, seconds: float) -> None:
-        """Announce by when the watchdog resets this node if its services outlast its lease. 0 means never."""
+        """Announce how soon the watchdog resets this node if services still run after the lease has expired.
+
+        A value of 0 means that no watchdog resets the node.
+        """
         self._reset_time = seconds
         self._on_change()
 
@@ -108,9 +115,10 @@ class Takeover:
         self._on_change()
 
     def _read_own_stop_times(self) -> None:
-        """Work out this node's stop times, which have to hold for everything that runs here.
+        """Compute this node's stop times, which must cover everything that runs here.
 
-        While anything of an earlier amf.conf runs, the time is not lowered and no new digest is given.
+        While a component of an earlier amf.conf still runs, the times are not lowered, and a changed digest
+        is announced as 0.
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
@@ -132,12 +140,13 @@ class Takeover:
         """True if other nodes take over this node's services once its lease has expired."""
         if self._status.in_maintenance:
             return False
-        # The peer of a mismatched node still sees it in the ring, and takes over without waiting.
+        # A mismatched node is always replaced: its peer still sees it in the ring, and so takes over without
+        # waiting for proof that it is off.
         return self.ledger.decision.may_be_replaced(Use.SERVICES) or not self._status.participates
 
     @property
     def services_survive_daemon(self) -> bool:
-        """True if this node's services may run without a daemon, as no node takes over within the lease."""
+        """True if this node's services may run without a daemon, because no node takes over at once."""
         is_kept = not self.ledger.decision.may_be_replaced(Use.SERVICES)
         return self.ledger.has_provider or is_kept or self._status.in_maintenance
 
@@ -160,7 +169,8 @@ class Takeover:
         table = self._status.table
         if not table.all_have_ledger:
             table.leftovers.clear()
-        if not self.ledger.has_provider:  # lost nodes are released at once
+        if not self.ledger.has_provider:
+            # Without a quorum provider, lost nodes are released at once.
             table.leftovers &= table.present
         self._without_ledger = (self._without_ledger | table.present) - self.ledger.members
         self.lost = {*lost, *(table.leftovers - table.present)}
@@ -170,7 +180,10 @@ class Takeover:
         self.count_workload()
 
     def on_reload(self) -> None:
-        """Allow the releases in flight to be repeated, because all nodes drop them for their old digest."""
+        """Allow the release messages in flight to be sent again.
+
+        All nodes drop them because of their old digest.
+        """
         self._releasing, self._planned_for = set(), None
         self.stop_times.on_reload()
 
@@ -182,7 +195,8 @@ class Takeover:
         if self.ledger.has_provider:
             self.lost |= {nodeid for nodeid in table.absent_without_lease if not self.is_released(nodeid)}
         self._log_lost_nodes()
-        # A coordinator without a quorum provider does not hear of the proofs that the ledger has.
+        # The lowest member that has a ledger sends the releases. The coordinator may have no quorum provider,
+        # and would then not learn that a node was fenced or confirmed off.
         deciders = table.present & self.ledger.members if self.ledger.has_provider else table.present
         if status.nodeid != min(deciders, default=None):
             return
@@ -193,7 +207,7 @@ class Takeover:
             self._release_early()
 
     def _release_early(self) -> None:
-        """Rule START: let each service start once it has stopped on all awaited nodes."""
+        """Release each service as soon as it has stopped on all absent nodes (the ledger's rule START)."""
         context, status, table = self._context, self._status, self._status.table
         if self._planned_for != self.ledger.decision:
             self._planned_for, self._early = self.ledger.decision, self._plan_early_releases()
