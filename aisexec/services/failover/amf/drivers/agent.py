@@ -45,7 +45,7 @@ class AgentDriver(ProcessDriver):
         return demotion + super().stop_timeout(component)
 
     def start(self, component: Component) -> Steps:
-        """Read the agent's metadata, probe the resource, stop any remains of it, start it and monitor it."""
+        """Read the agent's metadata, probe the resource, stop any leftover, then start and monitor it."""
         yield from self._read_metadata(component)
         times = self.effective(component).times
         probe = yield from self._probe(component)
@@ -98,7 +98,10 @@ class AgentDriver(ProcessDriver):
                 self.promoted = ""
 
     def change_role(self, component: Component, operation: str) -> Steps:
-        """Promote or demote a replica. It counts as promoted until a monitor confirms its demotion."""
+        """Promote or demote a replica.
+
+        The replica counts as promoted until a monitor confirms its demotion.
+        """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
         yield from self._notify_before(component, operation)
@@ -132,9 +135,10 @@ class AgentDriver(ProcessDriver):
         return ocf.build_command(self._with_variables(component), unit.node, action, variables, keeps=keeps)
 
     def stop_remains_command(self, component: Component, timeout: float, *, keeps: bool = False) -> Command:
-        """Return the command that stops a resource which a probe has found, such as after a power failure.
+        """Return the command that stops a leftover resource, which a probe may find after a power failure.
 
-        A replica's own agent is notified first, as for a recovery, so that it can repair what it has to stop.
+        For a replica, the command first runs the agent's notify action, as in a Pacemaker recovery. That lets
+        the agent repair a crashed instance so that it can stop the instance cleanly.
         """
         command = self.action_command(component, Action("stop", timeout), keeps=keeps)
         if not (component.promotes and self.is_notified(component)):
@@ -156,7 +160,8 @@ class AgentDriver(ProcessDriver):
         has_failed = component.name in self._env.faults
         variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
         component, action = self._with_variables(component), Action("notify", timeout)
-        # The agent of a failed resource may start it again, in order to stop it cleanly.
+        # The agent may start a failed resource again in order to stop it cleanly. `keeps` then makes the
+        # guard track the processes that the notify action leaves.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
 
     def _prepare_command(self, component: Component) -> Command:

@@ -37,4 +37,5 @@ class AgentNotifier:
     def _resume_completed(self) -> None:
         for request in [request for request, awaited in self._awaited.items() if not awaited]:
             del self._awaited[request]
-            self._dispatcher.dispatch(TimerFired(request))  # ends the wait as its timeout would
+            # A `TimerFired` event resumes the waiting unit, just as the request's timeout would.
+            self._dispatcher.dispatch(TimerFired(request))

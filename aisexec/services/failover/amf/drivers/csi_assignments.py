@@ -36,9 +36,9 @@ class CsiAssignments:
         self._in_service: set[str] = set()
         """The A.01.01 components that have been told that they are in service."""
         self._removing: dict[CsiKey, HaState] = {}
-        """The former role of each assignment being removed, until the component acknowledges."""
+        """The former role of each assignment that is being removed, until the component answers."""
         self._stopping: dict[CsiKey, Csi] = {}
-        """The active assignments that a component was told to give up, until it confirms that it has."""
+        """The active assignments that a component was told to give up, until it confirms the stop."""
 
     @property
     def has_any(self) -> bool:
@@ -98,7 +98,7 @@ class CsiAssignments:
         self._stopping = {key: renumbered(csi) for key, csi in self._stopping.items()}
 
     def on_interrupted(self) -> None:
-        """Mark assignments as ACTIVE again if their stop was not acknowledged, so that it is repeated."""
+        """Mark assignments as ACTIVE again if their stop was not acknowledged, to repeat that stop."""
         self._roles |= {key: (csi, ACTIVE) for key, csi in self._stopping.items()}
         self._stopping.clear()
 
@@ -113,7 +113,9 @@ class CsiAssignments:
             quiesces_first = role is ACTIVE or (role is STANDBY and self._uses_readiness(csi.component))
             if csi.component.on_demand and target is NONE:
                 return self._remove(csi)
-            if role is ACTIVE and target is STANDBY:  # assigned while this node was partitioned
+            if role is ACTIVE and target is STANDBY:
+                # The unit became a standby while this node was partitioned. The component must be quiesced
+                # first.
                 return self._set(csi, QUIESCED)
             if quiesces_first and target not in (ACTIVE, STANDBY):
                 return self._set(csi, target if target is not NONE else QUIESCED)

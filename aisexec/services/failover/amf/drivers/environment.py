@@ -41,15 +41,27 @@ class Host:
     notifier: AgentNotifier
     mode: Mode = Mode.STOP
     is_supervising: bool = False
-    """True if units look after what they hold even in mode HOLD. The guard enforces the lease on that."""
+    """True if units monitor and restart their held components in mode HOLD.
+
+    The guard still enforces the lease.
+    """
     is_back_late: bool = False
-    """True from a long absence of the daemon until mode RUN. An operator may have written the node off."""
+    """True if the daemon was absent for a long time, until the mode is RUN again.
+
+    Nothing is restarted in place meanwhile, because an operator may have confirmed that the node is off.
+    """
     recorded_primaries: set[int] = field(default_factory=set)
-    """The groups for which enough disks record this node as the primary, so that it may be promoted."""
+    """The groups whose replica may be promoted here, because enough disks record this node as the primary."""
     unfencing_problem: str = ""
-    """Why this node cannot unfence itself, so that every start fails; or an empty string."""
+    """The reason why this node cannot unfence itself, or an empty string.
+
+    Every start fails while it is set.
+    """
     has_guard_report: bool = False
-    """False until the guard has reported what runs, and from its loss until its successor has."""
+    """True once the guard has reported what runs.
+
+    If the guard is lost, False until a new guard has reported.
+    """
 
 
 class Fault(NamedTuple):
@@ -66,7 +78,7 @@ class Fault(NamedTuple):
 class UnitEnvironment:
     """The state that the drivers of one unit share.
 
-    A reload replaces the `unit` field. If the reload removes the unit, it replaces `host` instead.
+    A reload replaces the `unit` field. If the reload removes the unit, the reload replaces `host` instead.
     """
 
     unit: Unit

@@ -10,7 +10,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
 CLUSTER_FILE_SYSTEMS: Final = ("gfs2", "ocfs2")
-"""The types on which even stat(2) of the mount point blocks until a lost node has been fenced."""
+"""The file system types on which even stat(2) of the mount point blocks until a lost node has been fenced."""
 
 
 class MountDriver(ProcessDriver):

@@ -103,7 +103,8 @@ def build_command(
 def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
     """Return a command that runs the notify action with these variables, and then the stop action.
 
-    One command runs both, so that a process which the first starts lives until the second stops it.
+    Both actions run in one command, so that a process which the notify action starts survives until the stop
+    action ends it.
     """
     program, action = stop.argv[-2:]
     script = f'{META}name=notify "$0" notify; exec "$0" "$1"'

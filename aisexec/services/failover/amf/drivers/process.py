@@ -17,7 +17,7 @@ from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.systemd import is_inconclusive
 
 NO_OPERATION: Final = ("true",)
-"""A command that only carries a stop command to the guard."""
+"""A command that does nothing. It is run only to register the accompanying stop command with the guard."""
 
 FIRST_CHECK_INTERVAL: Final = 0.2
 """Seconds between attempts at the first check of a component that has just been started."""
@@ -63,7 +63,10 @@ class ProcessDriver:
         return (yield from self._stop_by_guard(component, self.effective(component).times))
 
     def stop_outdated(self, component: Component) -> Steps:
-        """Stop a component that was started under another configuration, the way the guard recorded."""
+        """Stop a component that was started under another configuration.
+
+        The guard uses the stop command that it recorded when the component was started.
+        """
         self._unwatch(component)
         return (yield from self._stop_by_guard(component, component.times))
 
@@ -104,11 +107,13 @@ class ProcessDriver:
 
     def _launch(self, component: Component) -> Steps:
         env, timeout = self._env, component.times.instantiate
-        if component.kind is Kind.CLEANUP:  # a no-op, through which the guard learns the cleanup command
+        if component.kind is Kind.CLEANUP:
+            # Nothing is started. A no-op command registers the cleanup command with the guard.
             command = self._command(component, NO_OPERATION)._replace(last=True)
             result = yield from env.run(component, command, timeout)
             return "" if result.status == 0 else "it cannot be prepared"
-        if component.kind is Kind.PROGRAM or component.aware:  # an SA-aware command may daemonise or not
+        if component.kind is Kind.PROGRAM or component.aware:
+            # An SA-aware component is started like a program, because its command may stay in the foreground.
             number = env.waiter.expect()
             command = self._command(component, component.instantiate)._replace(start_timeout=timeout)
             env.host.programs.start(number, component.name, command)
@@ -166,7 +171,10 @@ class ProcessDriver:
         return (yield).problem
 
     def _command(self, component: Component, argv: tuple[str, ...], *, keeps: bool = False) -> Command:
-        """Build a command of a component. With `keeps`, the processes that it leaves are the component."""
+        """Build a command for a component.
+
+        With `keeps`, the guard treats the processes that the command leaves running as the component.
+        """
         variables = {
             "SA_AMF_COMPONENT_NAME": component.name,
             "SA_AMF_NODE": self._env.unit.node,
@@ -189,7 +197,10 @@ class ProcessDriver:
 
 
 def declared_timeout(component: Component) -> dict[str, str]:
-    """Return the variable that makes the guard allow a stop command the time for which other nodes wait."""
+    """Return the environment variable that tells the guard the timeout of the component's stop command.
+
+    The other nodes wait for the same time before they take over.
+    """
     return {DECLARED_TIMEOUT: str(round(command_timeout(component) * 1000))}
 
 

@@ -1,9 +1,12 @@
-"""The driver for programs. One with a stop command may be only the client of its workload, like docker run.
+"""The driver for programs, which run in the foreground.
 
-Killing such a program proves nothing, so the guard knows the command for as long as the workload may run.
+A program with a stop command may be only a client of the real workload, as `docker run` is. Killing such a
+program does not prove that the workload has stopped. The guard therefore keeps the stop command for as long
+as the workload may run.
 
-Many stop commands fail when there is nothing to stop, as after a crash of their program. So the command runs
-before each start, and its exit status counts later only if it succeeds twice then. A timeout always counts.
+Many stop commands fail when there is nothing to stop, for example after the program has crashed. To detect
+that, the driver runs the stop command before each start. If the command succeeds twice in a row there, a
+later non-zero exit status counts as a failed stop. Otherwise only a timeout does.
 """
 
 from __future__ import annotations
@@ -32,14 +35,15 @@ class ProgramDriver(ProcessDriver):
     def __init__(self, env: UnitEnvironment) -> None:
         super().__init__(env)
         self._is_strict: dict[str, bool] = {}
-        """Whether the stop command has succeeded before the latest start, by component name."""
+        """Whether a non-zero exit status of the stop command counts as a failed stop, by component name."""
 
     def start(self, component: Component) -> Steps:
         """Stop any remains of the workload, give the guard the stop command, and start the program."""
         if component.terminate:
             command = self.stop_command(component)
             result = yield from self._env.run(component, command, component.times.terminate)
-            if not (result.status or result.timed_out):  # it may have succeeded only because something ran
+            if not (result.status or result.timed_out):
+                # The first run may have succeeded only because it found something to stop, so run it again.
                 result = yield from self._env.run(component, command, component.times.terminate)
             if result.timed_out:
                 return "its stop command, which runs before each start, timed out"
@@ -75,15 +79,19 @@ class ProgramDriver(ProcessDriver):
         self._unwatch(component)
         times, context = component.times, self._env.host.context
         if not (yield from self._run_stop_commands(component)):
-            # The guard repeats the command and then kills the program, which may be what the command hung on.
+            # The stop command has failed. The guard repeats it and then kills the program. The command may
+            # have been hanging on that program, so a second attempt can succeed.
             problem = yield from self._stop_by_guard(component, times)
             return problem and (yield from self._stop_by_guard(component, times))
-        yield from self._record(component, NO_OPERATION, {})  # asking twice makes some programs abort
+        # The stop command has succeeded. The guard must not repeat it, because a second request to stop makes
+        # some programs abort.
+        yield from self._record(component, NO_OPERATION, {})
         deadline = context.now + times.terminate
         problem = yield from self._stop_by_guard(component, times, asked=True)
         if not problem and context.now < deadline:
             return ""
-        # The program had to be killed. It may have created its workload only after the command had run.
+        # The program had to be killed. It may have created its workload after the stop command ran, so the
+        # guard runs that command once more.
         yield from self.take_over(component)
         return (yield from self._stop_by_guard(component, times))
 

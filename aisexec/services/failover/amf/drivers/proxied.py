@@ -35,7 +35,10 @@ class ProxiedDriver(ProcessDriver):
         return _PROXY_CALLBACKS in registration.callbacks and bool(self._env.unit.nodeid)
 
     def start(self, component: Component) -> Steps:
-        """Ask the proxy to instantiate the component. An on-demand component is left for its assignment."""
+        """Ask the proxy to instantiate the component.
+
+        An on-demand component starts only with its assignment.
+        """
         if component.on_demand:
             return ""
         self._started.discard(component.name)
@@ -45,7 +48,10 @@ class ProxiedDriver(ProcessDriver):
         return problem
 
     def stop(self, component: Component) -> Steps:
-        """Ask the proxy to terminate the component. Ask for cleanup if it has failed or does not stop."""
+        """Ask the proxy to terminate the component.
+
+        Ask for a cleanup if the component has failed or does not stop.
+        """
         problem, registry = "", self._env.host.registry
         if not (yield from self._terminate(component)):
             problem = yield from self._ask(component, AmfNotice.PROXIED_CLEANUP, component.times.cleanup)

@@ -47,7 +47,7 @@ class Registry:
         self.invocations: dict[int, int] = {}
         """The client that has to answer each outstanding callback, by invocation number."""
         self.quiescing: dict[int, int] = {}
-        """For each QUIESCING invocation, the request number that waits for saAmfCSIQuiescingComplete."""
+        """For each QUIESCING callback, the number of the request that waits for saAmfCSIQuiescingComplete."""
         self.on_proxied_stopped: Callable[[str], None] = lambda component: None
         """Called with a component's name after its proxy has stopped it. The component stays registered."""
 

@@ -59,21 +59,24 @@ def action_variables(table: Table, unit: Unit, component: Component, action: str
 def notification_variables(
     table: Table, unit: Unit, component: Component, message: NotifyAgents, *, has_failed: bool
 ) -> dict[str, str]:
-    """Return the variables for the notify action of `unit`. `has_failed` refers to its own resource.
+    """Return the variables for the notify action of `unit`. `has_failed` is True if its resource has failed.
 
     Pacemaker announces all operations of a transition together, and agents recognise a recovery or a
-    switchover by the combination. Here each operation has its own notification, so the others are added.
+    switchover by that combination. AMF sends one notification for each operation, so this function adds the
+    other operations that Pacemaker would have listed.
     """
     actor, operation = table.cluster.units[message.unit], message.operation
     lists = _lists(table, unit, component, operation, actor.node)
     if not message.after and has_failed and actor.number == unit.number:
-        # PAF repairs a crashed instance only for a recovery, and cannot demote or stop it otherwise.
+        # The PostgreSQL agent PAF repairs a crashed instance only if the notification looks like a recovery.
+        # Without that repair it can neither demote nor stop the instance.
         if operation == "demote":
             lists |= {"promote": [unit.node], "promoted": _including(lists["promoted"], unit.node)}
         elif operation == "stop" and component.promotes:
             lists |= {"start": [unit.node], "unpromoted": _including(lists["unpromoted"], unit.node)}
     elif not message.after and operation == "promote":
-        # PAF then checks that the new primary has received everything from the old one.
+        # If the old primary is listed as being demoted, PAF checks that the new primary has received all of
+        # its data.
         demoted = nodes_with_role(table, unit, HaState.QUIESCED)
         lists |= {"demote": demoted, "promoted": [*lists["promoted"], *demoted]}
     kind = "post" if message.after else "pre"
@@ -96,7 +99,7 @@ def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool 
 
 
 def _lists(table: Table, unit: Unit, component: Component, operation: str, actor: str) -> Lists:
-    """List the copies by role, and name the node `actor` as the one that performs `operation`."""
+    """List the nodes by the role of their copy, with `actor` as the node that performs `operation`."""
     cluster = table.cluster
     lists: Lists = {
         "active": nodes_with_role(table, unit, HaState.ACTIVE),

@@ -41,7 +41,7 @@ class SerialActions:
         return getattr(self._programs, name)
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        """Run a command: at once, or in its turn if it belongs to an agent."""
+        """Run a command. An agent's action waits for the earlier actions of the same resource."""
         send = partial(self._programs.run, number, component, command, timeout)
         resource = ocf.component_of(command)
         if not resource:
@@ -54,7 +54,7 @@ class SerialActions:
             self._submit(queue, _Request(number, action, send))
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        """Stop a component: at once, or in its turn if the guard runs an agent's stop action for it."""
+        """Stop a component. The stop of an OCF resource waits for the resource's earlier actions."""
         send = partial(self._programs.stop, number, component, timeout, asked=asked)
         if component in self._queues:
             self._submit(self._queues[component], _Request(number, "stop", send))

@@ -25,7 +25,7 @@ class Checks:
         self._failures: Counter[str] = Counter()
         """The number of consecutive failed checks of each component."""
         self.problems: dict[str, str] = {}
-        """The result of each component's check while it is failing, but less often than `fall` allows."""
+        """The latest problem of each component whose check has failed, but not yet `fall` times in a row."""
         self._watched: set[str] = set()
         """The components that need no polling, because systemd notifies the guard when they exit."""
 

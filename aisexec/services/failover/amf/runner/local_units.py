@@ -77,7 +77,7 @@ class LocalUnits:
         self._reported_stopped: set[int] = set()
         """The instances for which `OrphansStopped` has been sent."""
         self._owes_failures = False
-        """True if a `UnitFailed` has been held back."""
+        """True if a `UnitFailed` message has been deferred, because part of the unit may still run."""
         self.restarts = 0
         self.commands_failed = 0
         self.load(table)
@@ -116,9 +116,9 @@ class LocalUnits:
         self._reported_stopped.clear()
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str]) -> None:
-        """Give a runner a new description. `names` are those under which the guard knows the components.
+        """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
 
-        The components keep these names after the node has been renamed, so that they need no restart.
+        The components keep these names when the node is renamed, so that they need no restart.
         """
         local = with_names(unit, names)
         runner.reconfigure(local)
@@ -129,7 +129,7 @@ class LocalUnits:
 
     @property
     def is_known(self) -> bool:
-        """True if the guard has reported what runs here, or if this node has no use for a guard."""
+        """True if the guard has reported what runs here, or if there are no units and no earlier guard."""
         host = self.host
         return self._is_guard_ready() or not (
             host.table.cluster.units or host.context.machine.has_earlier_guard
@@ -138,8 +138,9 @@ class LocalUnits:
     def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
         """Return True if nothing runs, or may run, on this node outside the units that `is_named` accepts.
 
-        This gates every message that clears the node of anything.
-        No message can name what amf.conf lacks. A stray, or a probe for one, counts for its unit.
+        Every message that tells the cluster that something has stopped on this node depends on this test. The
+        result is False while a component runs that amf.conf no longer has, because no message can refer to
+        such a component. A stray, or a component that is still being probed, counts as part of its unit.
         """
         if not self.is_known or self.is_stopping_removed:
             return False
@@ -152,7 +153,10 @@ class LocalUnits:
 
     @property
     def runs_nothing(self) -> bool:
-        """True if this node is known to be idle. Until the guard has reported, `is_busy` is False, too."""
+        """True if this node is known to be idle.
+
+        Unlike `not is_busy`, this is False until the guard has reported.
+        """
         return self.runs_only(lambda unit: False)
 
     @property
@@ -162,7 +166,7 @@ class LocalUnits:
 
     @property
     def _has_removed_strays(self) -> bool:
-        """True while a stray may run that is no component of this node's units any more."""
+        """True while a stray may run whose component a reload has removed from this node's units."""
         if not self.strays.may_exist:
             return False
         units = self.neighbours.units.values()
@@ -183,9 +187,10 @@ class LocalUnits:
 
     @property
     def stop_timeout(self) -> float:
-        """The seconds in which everything here may stop cleanly, or 0 if a stop has already failed.
+        """The seconds that a clean stop of all local units may take, or 0 if a stop has already failed.
 
-        A unit with `after` stops before those that it needs. All others stop at the same time.
+        A unit with `after` stops before the units that it depends on, so its timeout is added. All other
+        units stop in parallel.
         """
         units = [runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.is_busy]
         if any(unit.has_failed_stop for unit in units):
@@ -220,7 +225,8 @@ class LocalUnits:
             if (runner := self.runners.get(unit)) is None:
                 continue
             runner.reconcile()
-            if not runner.unit.is_assigned_active:  # its dependents may have been waiting for it to start
+            if not runner.unit.is_assigned_active:
+                # The unit is not going to start, so dependents that were waiting for it must be re-evaluated.
                 for other in runner.unit.dependents:
                     self.runners[other.config.number].reconcile()
 
@@ -236,7 +242,7 @@ class LocalUnits:
                 self.runners[unit].restart()
 
     def give_up(self) -> None:
-        """Restart nothing in place any more, because the lease has ended."""
+        """Stop restarting failed components in place, because the lease has ended."""
         for unit in self.neighbours.units.values():
             unit.give_up()
         self._on_changed()
@@ -293,7 +299,8 @@ class LocalUnits:
         if self._orphans:  # A unit that is not running yet may be a renamed orphan, so it must wait.
             units = self.neighbours.units.items()
             self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
-            # A unit that has lost a step must not report that it has stopped before that step has.
+            # An orphan may have been removed from a unit that still exists. That unit also waits, so that it
+            # does not report that it has stopped while the orphan still runs.
             names_here = (unit.config.name for _, unit in units)
             self.neighbours.new |= {name for name in names_here if name.partition(",")[2] in orphaned}
 
@@ -344,7 +351,10 @@ class LocalUnits:
             runner.on_claim_delivered()
 
     def on_notify_agents(self, message: NotifyAgents) -> None:
-        """Run the notify action of the local copy, if there is one, and then acknowledge the message."""
+        """Run the notify action of the service's agent on this node, if it runs here.
+
+        Then acknowledge the message.
+        """
 
         def acknowledge(result: object = None) -> None:
             if message.request:
@@ -380,7 +390,7 @@ class LocalUnits:
         self._send(message)
 
     def _may_have_remains(self, unit: LocalUnit) -> bool:
-        """Return True if a stray of the unit, or a step that a reload has taken from it, may still run."""
+        """Return True if a stray of the unit, or a component that a reload took from it, may still run."""
         return unit.has_stuck_stray or (unit.config.name in self.neighbours.new and not self.runs_only())
 
     def _on_availability(self, unit: LocalUnit) -> None:
@@ -411,10 +421,11 @@ class LocalUnits:
                 self._send(OrphansStopped(instance))
 
     def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
-        """Return False if the unit may be active for the instance without an assignment.
+        """Return True if the unit cannot be active for the instance without the table showing it.
 
-        That happens when a reload gives a re-adopted unit or a stray back to the node, or renames the node.
-        A step of a changed unit may have moved into the instance.
+        A unit can be active without an assignment if a reload has renamed the node, or has given a re-adopted
+        unit or a stray back to the node. The result is also False for a unit that runs with an old
+        configuration, because the reload may have moved one of its components into the instance.
         """
         if unit.runs_outdated:
             return False

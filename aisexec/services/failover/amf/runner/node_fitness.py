@@ -1,4 +1,4 @@
-"""Finds out how fit this node is for each of its services, and keeps the table informed of that."""
+"""Determines how fit this node is for each of its services, and reports the result to the table."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ WEIGHT_MAX: Final = 0xFFFFFFFF
 
 
 class NodeFitness:
-    """Owns this node's probes. Reports whenever the table differs from their verdicts, or asks again.
+    """Owns this node's probes, and sends `FitnessReport`.
 
+    A report is sent when the probes' results differ from the table, or when the table asks for a new check.
     `may_report` returns True while the ring is synchronised and this node participates.
     """
 
@@ -37,7 +38,7 @@ class NodeFitness:
         self._in_flight: set[int] = set()
         """The units with a report that has not been delivered yet."""
         self._asked: set[int] = set()
-        """The units for which the probes are checking again."""
+        """The units whose probes are being repeated because `Table.rechecking` asks for that."""
         self._is_guard_ready = False
         self.load()
 
@@ -75,7 +76,7 @@ class NodeFitness:
         return {one.systemd_unit for unit in units for one in unit.components} - {""}
 
     def on_guard_ready(self) -> None:
-        """Start all probes. The guard has no requests of this daemon at this point."""
+        """Start all probes. At this point the guard is running no requests of this daemon."""
         self._is_guard_ready = True
         for probe in self._probes.values():
             probe.start()
@@ -129,8 +130,9 @@ class NodeFitness:
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]
         for one in unit.components:
-            # A systemd unit keeps running after its file has been removed, and that is no reason to stop it.
-            # One that is being started or stopped counts as running too, but may never have run.
+            # A systemd unit keeps running after its file has been removed, so a missing file counts only if
+            # the systemd unit does not run. `running` also includes a component that is starting or stopping.
+            # Such a component may never have run, so it does not count as running here.
             runs = local.is_complete and (local.subject is None or local.subject.name != one.name)
             if not runs and (state := self._missing.states.get(one.systemd_unit)):
                 return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")

@@ -17,7 +17,10 @@ MISSING_UNIT_INTERVAL: Final = 10.0
 
 
 class Probe:
-    """Runs one node check, and applies its `fall` and `rise`. Calls `on_result` after each result."""
+    """Runs one node check. Calls `on_result` after each result.
+
+    The verdict changes after `fall` consecutive failures or `rise` consecutive successes.
+    """
 
     def __init__(
         self, host: Host, check: NodeCheck, on_result: Callable[[], None], is_serving: Callable[[], bool]
@@ -31,9 +34,9 @@ class Probe:
         self._streak = 0
         """The number of consecutive results that contradict `problem`."""
         self._is_due = False
-        """True if the latest result is older than a request to check again."""
+        """True if `check_again` has requested a new result that has not arrived yet."""
         self._request = 0
-        """The number of the timer or of the running command."""
+        """The request number of the pending timer or of the running command."""
         self._watch = 0
         self._link_problem = ""
 
@@ -43,7 +46,7 @@ class Probe:
         return self.problem is not None and not self._streak and not self._is_due
 
     def start(self) -> None:
-        """Begin, or begin again after the guard has dropped all requests."""
+        """Start checking. This is called again whenever the guard has dropped all requests."""
         self.stop()
         check, host = self._check, self._host
         if check.argv:
@@ -51,7 +54,8 @@ class Probe:
             return
         self._watch, self._link_problem = host.dispatcher.register(self._on_link), ""
         host.programs.watch_link(self._watch, check.address, check.link)
-        if self.problem != "" or self._streak:  # the guard is silent about a link that works
+        if self.problem != "" or self._streak:
+            # The guard reports nothing about a link that works, so a timer has to count the good results.
             self._request = host.dispatcher.call_later(self._run, check.period)
 
     def stop(self) -> None:
@@ -63,7 +67,10 @@ class Probe:
         self._request = self._watch = 0
 
     def check_again(self) -> None:
-        """Get a new result at once. A link needs none, because the kernel reports every change."""
+        """Run the check again at once.
+
+        A link check is not repeated, because the kernel reports every change.
+        """
         if self._check.argv and self._request and self.is_settled:
             self._is_due = True
             self._host.dispatcher.cancel(self._request)
@@ -88,12 +95,14 @@ class Probe:
 
     def _count(self, problem: str) -> None:
         check, self._is_due = self._check, False
-        # `fall` protects a running service. Elsewhere a first failure or a dead link counts at once, so that
-        # the service is not started here in the meantime.
+        # `fall` exists to protect a running service from a spurious failure. If no service that uses the
+        # check runs here, a failed first result or a dead link counts at once, so that no service starts here
+        # in the meantime.
         is_first = self.problem is None
         is_urgent = (is_first or not check.argv) and not self._is_serving() if problem else is_first
         self._streak = 0 if bool(problem) == bool(self.problem) else self._streak + 1
-        # The output of a command that keeps failing is not taken over, since each change would be multicast.
+        # While a command keeps failing, its first output is kept as the reason, because each new reason would
+        # be multicast. Only the reason of a link check is updated.
         is_update = not self._streak and not check.argv
         if is_urgent or is_update or self._streak >= (check.fall if problem else check.rise):
             self.problem, self._streak = problem, 0
@@ -123,7 +132,8 @@ class MissingUnits:
 
     def _on_states(self, batch: list[str], result: Ran) -> None:
         states = result.output.split()
-        if result.status == 0 and len(states) == len(batch):  # otherwise systemd is away
+        # Any other result means that systemd did not answer, so the known states are kept.
+        if result.status == 0 and len(states) == len(batch):
             for name, state in zip(batch, states, strict=True):
                 self.states.pop(name, None)
                 if state in MISSING_STATES:

@@ -42,7 +42,8 @@ class Orphans:
         if not isinstance(event, Stopped):  # the retry timer
             self._stop(component)
         elif event.problem:
-            if short_name(component) != "mount":  # as in a unit, a busy file system is no reason for a fence
+            # As in `UnitSteps.stop`, a busy file system is no reason to fence the node.
+            if short_name(component) != "mount":
                 self._unstoppable.add(component)
             self._host.dispatcher.call_later(partial(self._on_event, component), STOP_RETRY_INTERVAL)
         else:

@@ -45,12 +45,12 @@ class Backoff:
 
 
 class RestartLoop:
-    """Notices that a unit fails again and again, although it runs in between."""
+    """Detects a restart loop: a unit that starts successfully but keeps failing."""
 
     def __init__(self) -> None:
         self._failed_at = self._ends_at = float("-inf")
         self.reason = ""
-        """The latest failure."""
+        """The reason for the latest failure."""
 
     def count(self, reason: str, now: float) -> None:
         """Count a failure."""
@@ -59,8 +59,7 @@ class RestartLoop:
         self._failed_at, self.reason = now, reason
 
     def seconds_left(self, now: float) -> float:
-        """Return how long the unit must run without a failure for the loop to be over, or 0 without a loop.
-        """
+        """Return the seconds without a failure that remain until the loop ends, or 0 if there is no loop."""
         return max(0.0, self._ends_at - now)
 
 

@@ -1,11 +1,12 @@
 """Strays: services that already run outside cluster control, started at boot by systemd or by hand.
 
 A node looks for strays once, when its guard starts with nothing running. The node stops all strays before it
-reports itself idle. A stray that cannot be stopped is reported as active on this node. The guard
+reports itself idle. A stray that cannot be stopped is reported as active on this node, and the guard
 remembers it for the next daemon.
 
-Nothing can be asked about a step that has only a stop command: its check may reach another node's copy. So
-the command is run in any case. It may fail because there is nothing to stop, and only its timeout counts.
+A component that is neither an OCF resource nor a systemd unit cannot be probed, because its check may reach
+the copy on another node. If it has a stop command, that command is run unconditionally. The command may fail
+merely because there is nothing to stop, so only a timeout counts as a failed stop.
 """
 
 from __future__ import annotations
@@ -110,19 +111,22 @@ class Strays:
             self._run(partial(self._on_unit_states, batch), "systemd", query, PROBE_TIMEOUT)
 
     def on_remembered(self, component: Component, agent: AgentDriver) -> None:
-        """Go on stopping a stray that an earlier daemon could not stop."""
+        """Resume stopping a stray that an earlier daemon could not stop."""
         stray = self._strays[component.name] = _Stray(component, agent, StrayState.STUCK)
         self._stop(stray)
 
     def forget(self, component: str) -> bool:
-        """Stop treating a component as a stray, as it has stopped or AMF starts it. Return whether it was."""
+        """Stop treating a component as a stray, because it has stopped or AMF is starting it.
+
+        Return True if the component was a stray.
+        """
         stray = self._strays.pop(component, None)
         if stray is not None and stray.state is StrayState.STUCK:
             self._host.programs.keep(component, "")
         return stray is not None
 
     def on_guard_stopped_all(self) -> None:
-        """Time the running commands here, because a guard that has died never answers."""
+        """Set local timeouts for the running commands, because a guard that has died never answers them."""
         for number, timeout in self._unanswered.items():
             self._host.dispatcher.set_timeout(number, timeout)
         for name in sorted(self.stuck):

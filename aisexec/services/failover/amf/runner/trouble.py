@@ -1,4 +1,4 @@
-"""What the guard's reports show about a unit, as far as its assignments in the table do not show it."""
+"""Derives a unit's `TroubleReport`: the problems that its assignments in the table do not show."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def failure_of(unit: LocalUnit) -> str:
 
 
 def interruption_of(unit: LocalUnit) -> str:
-    """Return which part of an active unit does not run, whatever has stopped it, or "" if all parts run."""
+    """Return which component of an active unit does not run, for whatever cause, or "" if all of them run."""
     served = {"", *_served(unit)}
     for component in unit.components:
         if component.instance not in served or not unit.controls(component):
@@ -48,7 +48,8 @@ def interruption_of(unit: LocalUnit) -> str:
             return f"{name} is not running"
         if component.promotes and component.name not in (unit.agent.promoted, unit.outdated_primary):
             return f"{name} is not promoted"
-    # After the lease, the guard stops everything by itself, and reports that only when it has finished.
+    # When the lease expires, the guard stops everything by itself, and reports that only when it has
+    # finished. In mode STOP, components that seem to run may therefore be gone already.
     return "the node is stopping its services" if unit.env.host.mode is Mode.STOP else ""
 
 

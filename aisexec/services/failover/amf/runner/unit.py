@@ -126,7 +126,8 @@ class UnitRunner:
         if unit.is_available and unit.is_winding_down:
             steps.withdraw()
         if unit.running and unit.is_held_up and unit.has_stopping_dependents:
-            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)  # a chain of dependencies stops from its end
+            # Dependents stop first, so that a chain of dependencies stops in the reverse of its start order.
+            return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
 
     def _next_stop(self, *, follows_table: bool) -> Steps | None:
@@ -199,7 +200,8 @@ class UnitRunner:
     def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
         """Adopt this unit's components that the guard kept running during a daemon restart."""
         unit = self.unit
-        unit.is_available = True  # its dependents keep running while it is re-adopted
+        # The unit counts as available, so that its dependents keep running while it is re-adopted.
+        unit.is_available = True
         for component in unit.components:
             if component.name not in held:
                 continue
@@ -261,7 +263,9 @@ class UnitRunner:
         elif isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
-                unit.start_delay = unit.retry_delay  # it had no assignment, so the table recorded no fault
+                # The unit had no assignment, so the table recorded no fault. The retry delay is applied
+                # locally.
+                unit.start_delay = unit.retry_delay
             self._schedule_retry()
             self.reconcile()
 
@@ -292,7 +296,7 @@ class UnitRunner:
         self.reconcile()
 
     def reconfigure(self, config: Unit) -> None:
-        """Switch to the unit's description in a reloaded amf.conf."""
+        """Switch to the unit's configuration in a reloaded amf.conf."""
         old, self._env.unit = self._env.unit, config
         if old.group != config.group or old.components != config.components:
             self.unit.escalation = Escalation(self.unit.group)

@@ -71,7 +71,10 @@ class UnitReporter:
             self._presence = None
 
     def report_trouble(self) -> None:
-        """Bring the table's record of the unit's trouble up to date. New trouble waits for TROUBLE_DELAY."""
+        """Send a `TroubleReport` if the table is out of date.
+
+        A new problem must first last for TROUBLE_DELAY.
+        """
         host, config = self._env.host, self._unit.config
         report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
         reason = report.reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
@@ -122,8 +125,8 @@ class UnitReporter:
             return
         presence = Presence.INSTANTIATED if unit.running else Presence.UNINSTANTIATED
         known = self._presence or self._env.host.table.units[config.number].presence
-        # The table derives the presence of a unit that is not SA-aware from its assignments, except after a
-        # restart or a stop that has succeeded after all.
+        # The table derives the presence of a unit that is not SA-aware from its assignments. Such a unit
+        # reports its presence only to end the state RESTARTING or TERMINATION_FAILED.
         reports_presence = config.is_sa_aware or known in (Presence.RESTARTING, Presence.TERMINATION_FAILED)
         if reports_presence and not floating and presence is not known:
             self.send_presence(presence)

@@ -70,11 +70,12 @@ class LocalUnit:
         self.held: set[str] = set()
         """The names of the components that may be restarted without a term, whether or not they run now.
 
-        Invariant: a term has had them started, and this node has neither released them nor lost its lease.
-        The node's reports count them as running, so no other node starts them during a restart.
+        Invariant: they were started during a term, and since then this node has neither released them nor
+        lost its lease. The node's reports count them as running, so no other node starts them during a
+        restart.
         """
         self.removed_with: list[LocalUnit] | None = None
-        """All units removed by the reload that removed this one, or None if it is still configured."""
+        """If a reload has removed this unit, all the units that the same reload removed. Otherwise None."""
         self.csis = CsiAssignments(env, self.add_fault)
         self.agent = AgentDriver(env)
         self.proxied = ProxiedDriver(env, self.csis)
@@ -106,25 +107,33 @@ class LocalUnit:
         self.outdated: set[str] = set()
         """The components that were started before a daemon restart and whose configuration has changed."""
         self.outdated_primary = ""
-        """The component that was promoted when it became outdated. The guard demotes it as it stops it."""
+        """The outdated component that is promoted, if any.
+
+        The guard demotes that component before stopping it.
+        """
         self.to_readopt: list[Component] = []
         """The components that kept running during a daemon restart and are not being monitored yet."""
         self.failure = ""
         """The reason for the unit's failure. It is cleared when the `UnitFailed` message is delivered."""
         self.stopping_for = ""
-        """The failure because of which the unit is being stopped. It then becomes `failure`."""
+        """The reason for the failure while the failed unit is being stopped.
+
+        Afterwards it moves to `failure`.
+        """
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0
         """Seconds to wait before the next start, because of a failure."""
         self.failed_starts: dict[str, int] = {}
-        """The number of attempts that have failed, for each component that gets another one."""
+        """The number of failed start attempts of each component that is going to be tried again."""
         self.is_unproven = False
-        """True if the unit was reported as active only because it might be: it has a stray that could not be
-        stopped, or an SA-aware process of an earlier daemon whose role is unknown.
+        """True if the unit was reported as active only because it might be active.
+
+        The unit has a stray that could not be stopped, or an SA-aware process whose role is unknown because
+        an earlier daemon started it.
         """
         self.takes_over_stray = False
-        """True while a component is being started that was a stray, and so may be active already."""
+        """True while the component that is being started was a stray, and so may be active already."""
         self.is_available = False
         """True if units that depend on this one may run. It stays True while a single component restarts."""
 
@@ -201,15 +210,19 @@ class LocalUnit:
     # What the unit holds.
 
     def hold(self, component: Component) -> None:
-        """Note that a term has had a component started.
+        """Add a component to `held`, so that it may be restarted without a term.
 
-        The roles of replicas and of SA-aware components come from the table, so their recovery needs a term.
+        Units with a replica and SA-aware units hold nothing. Their roles come from the table, so their
+        recovery needs a term.
         """
         if self.replica is None and not self.config.is_sa_aware:
             self.held.add(component.name)
 
     def update_held(self) -> None:
-        """Stop holding what the unit may be about to release, or cannot restart. This precedes each step."""
+        """Remove from `held` the components that the unit may be about to release, or cannot restart.
+
+        The runner calls this before each step.
+        """
         if not self.held:
             return
         if self.mode is not Mode.HOLD:
@@ -219,7 +232,7 @@ class LocalUnit:
             self.held &= self.running
 
     def give_up(self) -> None:
-        """Hold nothing any more. The local units that run `after` this one cannot do without it."""
+        """Empty `held`, both for this unit and for the local units that depend on it through `after`."""
         self.held.clear()
         for other in self.dependents:
             if other.held:
@@ -280,7 +293,7 @@ class LocalUnit:
 
     @property
     def has_stuck_stray(self) -> bool:
-        """True if a component of the unit, even one that a reload has replaced, is a stray that is stuck."""
+        """True if the unit has a stray that could not be stopped, even one that a reload has replaced."""
         stuck = {_unit_part(name) for name in self.neighbours.strays.stuck}
         return bool(stuck) and any(_unit_part(one.name) in stuck for one in self.config.components)
 
@@ -311,13 +324,13 @@ class LocalUnit:
 
     @property
     def _active_steps(self) -> list[Component]:
-        """The running or held components that only an active unit has, whatever its replica or clients do."""
+        """The running or held components that only an active unit runs: neither `aware` nor `standby`."""
         present = (one for one in self.components if one.name in self.running or one.name in self.held)
         return [one for one in present if self.controls(one) and not (one.aware or one.standby)]
 
     @property
     def lacks_proof(self) -> bool:
-        """True if the unit may be active, but nothing shows that the cluster had made it so."""
+        """True if the unit may be active, but there is no evidence that the cluster assigned it that role."""
         has_unknown_role = self.config.is_sa_aware and bool(self.outdated) and not self._active_steps
         return has_unknown_role or (not self.running and self.has_stuck_stray)
 
@@ -377,13 +390,16 @@ class LocalUnit:
         table, number = self.env.host.table, self.config.number
         for instance, one in self.assignments.items():
             if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
-                return True  # an outdated table may have won a merge, and an absent node may run it
+                # An absent node may run the instance, because the assignment may come from an outdated table.
+                return True
             if one.done and one.may_be_active and table.conflicts(instance, number):
-                return True  # it was assigned from an outdated table
+                # Another unit may be active too, so this assignment came from an outdated table.
+                return True
             if one.done or not one.may_be_active:
                 continue
             if one.role is ACTIVE and self.is_unproven and table.retained is not None:
-                return True  # what may be active here does not prove that the absent peer runs nothing
+                # This unit only might be active, which does not prove that the absent peer is not active.
+                return True
             if self.config.is_sa_aware:
                 if one.role is ACTIVE and table.conflicts(instance, number):
                     return True
@@ -401,14 +417,17 @@ class LocalUnit:
 
     @property
     def waits_for_primary(self) -> bool:
-        """True if the replica must not start yet, because its `prepare` needs a primary to catch up with."""
+        """True if the replica must not start yet, because its `prepare` command needs a running primary."""
         if self.replica is None or not self.replica.prepare or self.data_state is DataState.CURRENT:
             return False
         return not self.env.host.table.has_primary(self.group)
 
     @property
     def waits_for_record(self) -> bool:
-        """True if the replica's promotion has to be stored first. A stale replica fails instead."""
+        """True if the promotion must wait until the replica record names this node as the primary.
+
+        A stale replica does not wait, because its promotion fails at once.
+        """
         host = self.env.host
         if not host.table.guards_replicas(self.group) or self.data_state is DataState.STALE:
             return False
@@ -442,7 +461,7 @@ class LocalUnit:
 
     @property
     def is_winding_down(self) -> bool:
-        """True if components run, but none of them should."""
+        """True if some of the unit's components run although none of them should."""
         return self.has_controlled_running and not any(map(self.should_run, self.components))
 
     @property
@@ -454,7 +473,8 @@ class LocalUnit:
     def waits_for_excluded(self) -> bool:
         """True if the unit is about to become active beside a service that it must stay `apart` from.
 
-        The scheduler waits for that service to stop, but a table from a merge may not show that it runs here.
+        The scheduler normally waits for that service to stop. But a table that was adopted in a merge may not
+        show that the service runs on this node.
         """
         excluded = self.env.host.table.ties.excluded[self.config.group]
         if not excluded or not self.is_assigned_active or self._is_active:

@@ -68,10 +68,11 @@ class UnitSteps:
     # Starting.
 
     def start(self, component: Component) -> Steps:
-        """Make one attempt to start a component, and fail the unit if it was the last one allowed.
+        """Make one attempt to start a component, and fail the unit if the last allowed attempt fails.
 
-        Nothing waits between the decision to start and counting as running, or the unit could be reported
-        as stopped in between. So a delay is a step of its own, after which the unit decides again.
+        The coroutine must not yield between the decision to start and adding the component to `running`.
+        Otherwise the unit could be reported as stopped in between. A start delay is therefore a separate
+        step, after which the runner decides again whether to start.
         """
         unit, name = self._unit, component.name
         if unit.start_delay:
@@ -112,7 +113,10 @@ class UnitSteps:
             unit.start_delay = max(unit.start_delay, component.pause)
 
     def _back_off(self, component: Component) -> Steps:
-        """Wait before a start. If the node is not unfenced, the wait ends as soon as it is."""
+        """Wait for the start delay.
+
+        If the node is waiting to be unfenced, end the wait as soon as it is unfenced.
+        """
         unit, host = self._unit, self._env.host
         left, unit.start_delay = unit.start_delay, 0.0
         unit.enter(Activity.STARTING, component)
@@ -133,7 +137,8 @@ class UnitSteps:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
-            self._keep_across_restart(component)  # the guard may have the key of release 1.3.4
+            # Store the key again, because the guard may still have it in the format of release 1.3.4.
+            self._keep_across_restart(component)
             self._unit.checks.start(component)
 
     def _keep_across_restart(self, component: Component) -> None:
@@ -150,12 +155,15 @@ class UnitSteps:
     def promote(self, component: Component) -> Steps:
         """Promote a replica, and record a fault if that fails."""
         unit = self._unit
-        if unit.data_state is DataState.STALE:  # it was adopted, or fell behind during a handover
+        if unit.data_state is DataState.STALE:
+            # The unit was adopted with stale data, or its replica fell behind during a handover.
             yield from self._fail(f"{short_name(component.name)} was not promoted: its data is out of date")
             return
         unit.checks.pause(component)
         unit.agent.promoted = component.name
-        self._keep_across_restart(component)  # first, so that a restarted daemon does not report a standby
+        # The guard learns of the promotion before the agent runs. If the daemon restarts in between, the new
+        # daemon then does not report the replica as a standby.
+        self._keep_across_restart(component)
         if problem := (yield from unit.agent.change_role(component, "promote")):
             unit.add_fault(component, f"failed to be promoted: {problem}")
         else:
@@ -272,7 +280,8 @@ class UnitSteps:
                 text = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
                 unit.has_failed_stop = True
-            # A shell can keep a file system busy, and a proxied component may run on another machine.
+            # A failed stop normally gets the node fenced. Mounts are exempt because a mere shell can keep a
+            # file system busy, and proxied components because they may run on another machine.
             if component.kind not in (Kind.MOUNT, Kind.EXTERNAL):
                 unit.neighbours.unstoppable.add(component.name)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
