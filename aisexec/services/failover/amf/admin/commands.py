@@ -1,4 +1,4 @@
-"""The library calls behind `aisctl status`: status, history, why, what-if and administrative commands."""
+"""The library calls for operators: status, health, history, why, what-if and administrative commands."""
 
 from __future__ import annotations
 
@@ -118,7 +118,8 @@ class Commands:
             self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.NOT_EXIST))
             return
         lines = []
-        if self._ledger.fences.is_two_node and not table.may_assign:  # one of two nodes has started alone
+        if self._ledger.fences.is_two_node and not table.may_assign:
+            # One node of a two-node cluster has started without its peer.
             lines += [
                 gone_hint(node.name) for node in table.cluster.nodes if node.nodeid not in table.present
             ]
@@ -224,7 +225,10 @@ class Commands:
         return Verdict(CsError.BAD_OPERATION, f"waiting for {wait}") if wait else Verdict(CsError.OK)
 
     def _declare_gone(self, name: str) -> Verdict:
-        """Accept an operator's word that a lost node is off. Locks need this for nodes without units, too."""
+        """Accept an operator's confirmation that a lost node is off.
+
+        The node need not host units, because the lock service needs the confirmation too.
+        """
         target = find_entity(self._status.table.cluster, name)
         if target is not None and target.entity is not Entity.NODE:
             return Verdict(CsError.INVALID_PARAM, "only a node can be declared gone")

@@ -1,9 +1,11 @@
 """Answers dlm_controld's question whether a node has been off since it failed. See docs/operating/gfs2.md.
 
-The only proof is the ledger's: a fence device or an operator has confirmed that the node is off. The ledger
-obtains that for a lost node by itself. A fence is requested here only if the ledger will not, because it has
-released the node without one, or because the node is a member that may still hold DLM's locks. It is also
-requested while the ledger waits for a separate lease, because DLM cannot take a node back with its locks.
+Only the ledger's proof counts: a fence device or an operator has confirmed that the node is off. The ledger
+normally fences a lost node by itself, so this module requests a fence in only three cases:
+
+* The ledger has released the node without fencing it.
+* The node is a member again, but may still hold DLM locks.
+* The ledger is giving the node `totem.lease` to return. DLM cannot take a node back with its locks.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ MEMBER_GRACE: Final = 60.0
 """The seconds that a member gets to restart its dlm_controld, or to report that it runs nothing."""
 
 NOTICE_DELAY_MAX: Final = 5.0
-"""The seconds by which dlm_controld may have noticed a failure after the daemon."""
+"""The most seconds by which dlm_controld is assumed to notice a failure later than this daemon."""
 
 RETRY_DELAY: Final = 10.0
 """Seconds between a failed request to fence a node and the next one."""
@@ -34,7 +36,7 @@ class _Peer:
     idle_at: float = -inf
     """When the node last reported that it runs nothing, if it has done so since it joined."""
     off_until: tuple[float, float] = -inf, -inf
-    """When the node last rejoined after a proof that it was off, by the monotonic and the wall clock."""
+    """The monotonic time and the wall-clock time at which the node last rejoined after it was proven off."""
     next_request_at: float = -inf
     logged: tuple[int, str] = 0, ""
 
@@ -62,13 +64,16 @@ class DlmFencing:
                 peer.off_until = context.now, context.wall_time / 1e9
 
     def on_node_idle(self, nodeid: int) -> None:
-        """Note that a node runs nothing. DLM's agent does not count as stopped while there is a lockspace."""
+        """Note that a node runs nothing.
+
+        The node then holds no DLM locks, because DLM's resource agent cannot stop while a lockspace exists.
+        """
         self._peer(nodeid).idle_at = self._context.now
 
     def ensure_off(self, nodeid: int, fail_time: int) -> str:
-        """Return an empty string if a node has been off since `fail_time`, or else what that waits for.
+        """Return "" if a node has been off since `fail_time`, or else what DLM recovery waits for.
 
-        `fail_time` is this node's wall clock, rounded down to seconds.
+        `fail_time` is by this node's wall clock, rounded down to seconds.
         """
         context, peer, name = self._context, self._peer(nodeid), self._ledger.fences.name_of(nodeid)
         failed_at = context.now - (context.wall_time / 1e9 - fail_time)
@@ -108,7 +113,8 @@ class DlmFencing:
             return f"fencing of {name}"
         if not powers_off:
             return f"an operator, because fencing does not power off {name}; {confirm}"
-        # Two nodes whose partition has healed each ask about the other.
+        # After a partition heals, each of two nodes asks for the other to be fenced. The race delay keeps
+        # them from fencing each other at the same time.
         grace = MEMBER_GRACE + ledger.fences.race_delay(context.nodeid, nodeid)
         if is_member and context.now < max(failed_at, peer.joined_at) + grace:
             return f"{name} to restart dlm_controld; it is fenced if that takes more than {grace:g} s"

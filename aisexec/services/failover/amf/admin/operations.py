@@ -41,7 +41,10 @@ _OK: Final = Verdict(CsError.OK)
 
 
 def validate_request(table: Table, command: AdminCommand) -> Verdict:
-    """Validate a command before it is sent. Unlike `validate`, also refuse to move from a lost node."""
+    """Validate a command before it is sent.
+
+    Unlike `validate`, also refuse to move a service off a lost node.
+    """
     verdict = validate(table, command)
     if verdict.error is not CsError.OK or command.operation is not Operation.SI_SWAP:
         return verdict
@@ -100,14 +103,18 @@ def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
     scores = table.scores(table.cluster.groups[units[destination].group])
     if scores is not None and destination not in scores:
         reason = reason or "its replica on that node cannot be promoted now"
-    if assess(table, units[destination]).rank > assess(table, units[source]).rank:  # it would move back
+    if assess(table, units[destination]).rank > assess(table, units[source]).rank:
+        # The destination is less fit than the source, so the scheduler would move the service back.
         reason = reason or next(shortfalls(table, units[destination]), "")
     reason = reason or _follower_left_behind(table, units[source], units[destination])
     return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
 
 
 def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
-    """Return why a move would stop a service that runs `with` this one, and so be undone at once, or ""."""
+    """Return why a move would stop a service that runs `with` the moved one, or "" if it would not.
+
+    The scheduler would undo such a move at once.
+    """
     if not table.all_have_ledger:
         return ""
     able = {follower.number for follower, problem in follower_problems(table, source) if not problem}

@@ -7,8 +7,7 @@ from aisexec.services.failover.amf.table.state import Table
 
 
 class Outages:
-    """The outage durations that this node has observed. Services that an operator has stopped are excluded.
-    """
+    """The outage durations that this node has observed, except for services that an operator has stopped."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

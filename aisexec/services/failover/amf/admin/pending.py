@@ -1,7 +1,8 @@
-"""Delays the answer to an administrative command until the command is certain to last.
+"""Delays the answer to an administrative command until the command is durable.
 
-A command counts only if it is delivered while the ring has quorum. It is answered when this node has stored
-it, and a command for maintenance only when the nodes no longer need their leases.
+A command takes effect only if it is delivered while the ring has quorum. The client gets its answer when this
+node has stored the command on disk. A command that begins maintenance also waits until the ledger has
+suspended the leases of the affected nodes.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from aisexec_ipc.layouts.amf import AmfRequest, Operation, pack_text
 POLL_INTERVAL: Final = 0.005
 
 TIMEOUT_LEASES: Final = 3
-"""The number of leases after which a command is answered with an error. A new ring forms within one."""
+"""The timeout of a command, as a multiple of the lease. A new ring forms within one lease."""
 
 NO_QUORUM: Final = "this node has no quorum; run the command on a node that has"
 
@@ -32,7 +33,7 @@ class Progress(Enum):
 
     SENT = auto()
     DROPPED = auto()
-    """All nodes have ignored it, because it was delivered between two terms."""
+    """All nodes have ignored the command, because it was delivered between two terms."""
     APPLIED = auto()
 
 

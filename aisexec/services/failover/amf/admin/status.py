@@ -1,4 +1,4 @@
-"""The rows that `aisctl status` shows as status and history."""
+"""Builds the rows of the status listing and of the history."""
 
 from __future__ import annotations
 
@@ -23,10 +23,11 @@ def status_rows(
 ) -> Iterator[Row]:
     """Yield rows for the cluster, its nodes, each instance with its assignments, and all units.
 
-    Component rows are included for unfinished assignments, or for all of them if `components` is set.
+    Component rows are included for unfinished assignments, or for all assignments if `components` is set.
     `lost_since` has the time at which each absent node was lost, or 0.
-    A finished assignment is DISABLED if its node reports that it does not run, or, without a presence state,
-    that it does not know.
+
+    The row of a finished assignment is DISABLED in two cases. If the node reports that the unit does not run,
+    the presence is UNINSTANTIATED. If the node reports that it does not know, the row has no presence.
     """
     cluster = table.cluster
     yield Row(
@@ -36,10 +37,11 @@ def status_rows(
         presence=table.phase,
         note="maintenance" if 0 in table.maintenance else "",
     )  # fmt: skip
-    unnamed = sorted(table.nodes.keys() - {node.nodeid for node in cluster.nodes})  # see `Cluster.any_node`
+    # A node that amf.conf does not name can be in the table if `Cluster.any_node` is set.
+    unnamed = sorted(table.nodes.keys() - {node.nodeid for node in cluster.nodes})
     for node in (*cluster.nodes, *(Node(str(nodeid), nodeid) for nodeid in unnamed)):
         state, is_present = table.nodes[node.nodeid], node.nodeid in table.present
-        # Tools and scripts match these notes.
+        # Tools and scripts match the text of these notes, so it must not change.
         note = state.fault or ("maintenance" if node.nodeid in table.maintenance else "")
         yield Row(
             Entity.NODE, node.name, node.name,
@@ -82,7 +84,7 @@ def status_rows(
 
 
 def current_note(table: Table, unit: Unit) -> str:
-    """Return what is wrong with a unit at present. Only the history has the failures that are over."""
+    """Return a unit's current problem. Failures that are over appear only in the history."""
     state, trouble = table.units[unit.number], table.troubles.get(unit.number)
     if state.fault or state.presence in _AILING:
         return state.note

@@ -21,7 +21,7 @@ from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity, Row
 
 ROUNDS_MAX: Final = 8
-"""The most times that all groups are planned. It takes several if services displace others."""
+"""The most planning rounds over all groups. Several are needed if services displace one another."""
 
 
 class Move(NamedTuple):
@@ -78,7 +78,7 @@ def _moves(table: Table, groups: list[Group], then: Plan) -> Iterator[Move]:
 def _seconds(
     table: Table, takeover: Takeover, moves: list[Move], lost: Set[int], awaited: list[int]
 ) -> dict[int, float]:
-    """Return the longest time from the failure to the start of each group that moves."""
+    """Return, for each group that moves, the longest time from the failure to the group's start."""
     stop_times, explain = takeover.stop_times, takeover.ledger.explain
     digests = {nodeid: stop_times.digest(nodeid) for nodeid in awaited}
     own: dict[int, float] = {}
@@ -94,7 +94,10 @@ def _seconds(
 
 
 def _actives(table: Table, plan: Plan, instance: Instance) -> list[Unit]:
-    """Return the units that are planned to be active, unless a service that they start `after` is not."""
+    """Return the units that are planned to be active for an instance.
+
+    The list is empty if the instance starts `after` a service that has no active unit in the plan.
+    """
     groups = table.cluster.groups
     for needed in groups[instance.group].needs:
         if not any(ACTIVE in plan[one].values() for one in groups[needed].instances):

@@ -19,7 +19,7 @@ NEXT_STEPS: Final[Mapping[Shortfall, str]] = {
 
 
 def why_unfit(table: Table, instance: Instance) -> Iterator[str]:
-    """Yield what the fitness of its nodes means for a service, with the operator's next step."""
+    """Yield lines that explain how the fitness of nodes affects a service, with the operator's next step."""
     units = [table.cluster.units[number] for number in table.cluster.groups[instance.group].units]
     units = [unit for unit in units if unit.nodeid in table.present]
     for unit in units:

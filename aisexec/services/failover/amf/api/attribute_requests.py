@@ -1,8 +1,8 @@
 """The library call with which OCF agents read and write node attributes, as with Pacemaker's attrd.
 
-A write is acknowledged after safe delivery, and on a primary's node only when the disks record which replicas
-it has lost. A primary can therefore be sure that a replica whose score it has lowered will not be promoted,
-before it continues without that replica.
+A write is acknowledged after safe delivery. On a primary's node, a write for another node or for the cluster
+also waits until the replica record on disk no longer lists lost replicas as current. When a primary has
+lowered a replica's score, it can therefore continue alone, knowing that this replica will not be promoted.
 """
 
 from __future__ import annotations
@@ -41,11 +41,14 @@ class AttributeRequests:
         self._pending: dict[int, int] = {}
         """The clients that wait for a write to be delivered, by request number."""
         self._delivered: set[int] = set()
-        """The clients whose writes have been delivered, and that wait for the records of replicas."""
+        """The clients whose writes have been delivered, and that wait for the replica record to be stored."""
 
     @property
     def _reaches_all(self) -> bool:
-        """True if a write reaches every node that could take over, including a peer that might fence us."""
+        """True if a write reaches every node that could take over.
+
+        False while an absent peer may fence this node.
+        """
         status, table = self._status, self._status.table
         peer_may_fence = self._keeper.may_be_fenced
         return status.synchronised and status.participates and table.may_assign and not peer_may_fence
@@ -70,7 +73,8 @@ class AttributeRequests:
 
     def _read(self, key: AttributeKey) -> str | None:
         known = self._status.table.attributes.value(key)
-        if known is None and (key.nodeid, key.name) == (0, "cluster-name"):  # alert agents ask for it
+        # Pacemaker's alert agents read the cluster property `cluster-name`.
+        if known is None and (key.nodeid, key.name) == (0, "cluster-name"):
             return self._context.map.text("totem.cluster_name") or None
         return self._own.value(key) if known is None and not self._reaches_all else known
 
@@ -83,7 +87,8 @@ class AttributeRequests:
             self._pending[self._last_request] = client.id
             self._send(SetAttribute(*key, value, self._last_request))
         elif is_own:
-            # The current members need it in case fencing lets them continue. Others get it when they rejoin.
+            # The current members need the value now, because fencing may let them continue without the absent
+            # nodes. Those nodes get the value when they rejoin.
             self._send(RestoreAttribute(*key, value, self._own[key].time))
             self._respond(client.id, CsError.OK)
         else:
@@ -107,7 +112,10 @@ class AttributeRequests:
                 self._delivered.add(client)
 
     def acknowledge(self) -> None:
-        """Answer the delivered writes. One that is delivered as the ring breaks may have missed a node."""
+        """Answer the delivered writes once the replica records allow it.
+
+        If the ring has broken meanwhile, the answer is TRY_AGAIN, because the write may have missed a node.
+        """
         if self._delivered and (not self._reaches_all or self._keeper.may_continue):
             delivered, self._delivered = self._delivered, set()
             for client in sorted(delivered):
@@ -138,7 +146,10 @@ class AttributeRequests:
         self._persist()
 
     def fail_pending_writes(self) -> None:
-        """Answer TRY_AGAIN to the writes in flight, which carry a digest that makes the nodes drop them."""
+        """Answer TRY_AGAIN to the writes in flight.
+
+        The nodes will drop them, because their digest is outdated.
+        """
         pending, self._pending = self._pending, {}
         for client in pending.values():
             self._respond(client, CsError.TRY_AGAIN)

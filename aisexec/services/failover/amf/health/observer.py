@@ -75,7 +75,8 @@ class Observer:
         names = {nodeid: ledger.fences.name_of(nodeid) for nodeid in nodes}
         names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
         is_synchronised = status.synchronised and not self.is_ring_lost
-        # While the ledger decides, it has no term although the ring may well have quorum.
+        # While the ledger is still deciding, it has no term even if the ring has quorum. That short period
+        # must not be reported as a loss of quorum.
         has_term = context.quorate and (ledger.decision.is_deciding or ledger.decision.term is not None)
         is_unfenced_pair = ledger.fences.is_two_node and not ledger.decision.requires_fence
         takes_over_by_time = is_unfenced_pair and ledger.decision.may_be_replaced(Use.SERVICES)
@@ -110,7 +111,7 @@ class Observer:
         return Here(True, "still runs here")
 
     def may_act_without(self, lost: Iterable[int]) -> bool:
-        """Return True if the other members would have a term, by the rules of votequorum and the ledger."""
+        """Return True if the remaining members would have quorum and a term without the `lost` nodes."""
         survivors = frozenset(self._context.members).difference(lost)
         explain = self._ledger.explain
         return bool(survivors) and explain.would_have_term(survivors, self._quorum.forecast(survivors))
@@ -118,7 +119,8 @@ class Observer:
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
         table, ledger = self._status.table, self._ledger
-        # Only the table knows of maintenance on a node without a quorum provider.
+        # The ledger does not know whether a node without a quorum provider is in maintenance, so the table is
+        # consulted first.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
             return Release.OPERATOR
         return ledger.explain.release_of(nodeid)
@@ -141,7 +143,8 @@ class Observer:
         if is_off or self._takeover.is_released(nodeid):
             return Absence(since, is_off)
         release = self.release_of(nodeid)
-        # The ledger's phrase may end with advice, which the model gives as the next step instead.
+        # The ledger's text may end with advice. It is cut off here, because the health model gives advice
+        # separately, as the next step.
         awaited = ledger.explain.describe_wait(nodeid, Use.SERVICES).partition("; if ")[0]
         return Absence(since, False, "an operator" if release is Release.OPERATOR else awaited, release)
 

@@ -42,7 +42,7 @@ def _is_switched_off(table: Table, group: Group, instances: Iterable[int]) -> bo
 
 
 class _Service:
-    """The rules, with the facts about one service that they share."""
+    """The rules that decide the health of one service, and the facts that several of those rules use."""
 
     def __init__(self, view: View, instance: Instance) -> None:
         self.view, self.instance = view, instance
@@ -52,7 +52,7 @@ class _Service:
         self.units = [table.cluster.units[number] for number in self.group.units]
         self.present = [unit for unit in self.units if not unit.nodeid or unit.nodeid in table.present]
         self.holders = [unit for unit in self.present if self._may_be_active(unit)]
-        """The members' units that may be doing the work."""
+        """The units on members that may be active for the service."""
         confirmed = table.actives(instance.number)
         self.active = [unit for unit in self.holders if unit.number in confirmed]
         self.why = f"{SEE_WHY} {instance.label}"
@@ -102,7 +102,7 @@ class _Service:
         absences = (self.view.absences[one] for one in nodes if one in self.view.absences)
         return max((one.since for one in absences if one.since), default=None)
 
-    # What this node cannot know.
+    # Cases in which this node cannot know the state of the service.
 
     def _out_of_sight(self) -> Verdict | None:
         view, table = self.view, self.table
@@ -126,9 +126,10 @@ class _Service:
         return None
 
     def _awaits(self, nodes: Iterable[int]) -> Verdict | None:
-        """Return the verdict on a service that may be running on these nodes, if it waits for an absent one.
+        """Return the verdict for a service that waits for an absent node, or None if it does not.
 
-        A service that no member holds waits for every absent node, wherever it ran last (rule START).
+        `nodes` are the nodes on which the service may be running. A service that no member holds waits for
+        every absent node, regardless of where it ran last (the ledger's rule START).
         """
         absences = self.view.absences
         suspects = [one for one in nodes if one in absences and absences[one].awaited]
@@ -164,7 +165,9 @@ class _Service:
         if verdict is not None and verdict.state is Health.UNKNOWN:
             return verdict
         if verdict is not None and nodes.isdisjoint(table.present | table.mismatched):
-            return self._stopped_on_purpose() or verdict  # these nodes are released, but another is not
+            # The nodes that may have run the service are released, but its start waits for another absent
+            # node.
+            return self._stopped_on_purpose() or verdict
         return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
 
     # Services that do not work.
@@ -268,7 +271,10 @@ class _Service:
         return Verdict(Health.FAILED, reason, step, may_lose_data=True, since=self._lost_since(awaited))
 
     def _broken(self) -> Verdict | None:
-        """Judge the active units that do not serve. The service has failed if that is true of all."""
+        """Return the verdict if an active unit does not work.
+
+        It is only DEGRADED if another active unit works.
+        """
         broken = [verdict for unit in self.active if (verdict := self._outage(unit))]
         if not broken:
             return None
@@ -379,7 +385,7 @@ class _Service:
 
 
 def _named(unit: Unit, problem: str) -> str:
-    """Return a unit's problem with the node named once, and a locked node called as in `aisctl node`."""
+    """Return a unit's problem so that the node's name appears once. A locked node is called "on standby"."""
     if problem == f"node {unit.node} is locked":
         problem = f"node {unit.node} is on standby"
     if problem.startswith(f"node {unit.label} "):

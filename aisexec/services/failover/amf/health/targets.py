@@ -1,4 +1,4 @@
-"""Which units could take a service over. The obstacles are those that the scheduler uses."""
+"""Determines which units could take a service over, by the same obstacles that the scheduler uses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]
 
 
 def takeover_problem(view: View, unit: Unit) -> str:
-    """Return why a unit could not take over, together with the services that it runs `with`, or ""."""
+    """Return why a unit could not take over, or "" if it could.
+
+    The services that the unit runs `with` must be able to run on its node, too.
+    """
     table = view.table
     if problem := _own_problem(table, unit):
         return problem
@@ -49,7 +52,8 @@ def _own_problem(table: Table, unit: Unit) -> str:
     if problem := table.fitness.get(unit.number, FIT).reason:
         return problem
     trouble = table.troubles.get(unit.number)
-    # Other trouble of a unit that runs nothing is a past restart loop, which does not keep it from starting.
+    # If a unit runs nothing, any other trouble that it reports is a past restart loop. That does not keep the
+    # unit from starting, so it is ignored.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
     if unit.replica is None:

@@ -21,12 +21,15 @@ class Absence(NamedTuple):
     is_off: bool = False
     """True if the node has left cleanly, or if there is proof that it is off."""
     awaited: str = ""
-    """What a takeover from the node waits for, to follow "waiting for". Empty once it is released."""
+    """What a takeover from the node waits for, as a phrase that follows "waiting for".
+
+    Empty after the release.
+    """
     release: Release = Release.TIME
     departure: Departure | None = None
     """Why the node is off, if a member knows that."""
     has_joined: bool = True
-    """False if the node has been absent since this daemon started, and no member knows of it as a member."""
+    """False if neither this daemon nor the ledger's current term has seen the node as a member."""
 
 
 class Here(NamedTuple):
@@ -34,12 +37,12 @@ class Here(NamedTuple):
 
     runs: bool
     words: str
-    """The same, to follow "The service"."""
+    """The state as a phrase that completes the sentence "The service ..."."""
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What one node knows at one moment. It must not be kept, because the table changes."""
+    """What one node knows at one moment. Callers must not keep a view, because its table keeps changing."""
 
     table: Table
     nodeid: int
@@ -51,9 +54,9 @@ class View:
     """False while a ring is being formed, so that the table may be outdated."""
     participates: bool
     may_run_twice: bool
-    """True if an absent node that is merely cut off runs the services, too."""
+    """True if a partitioned node may run the services at the same time as this partition (split brain)."""
     survives: Callable[[int], bool]
-    """Returns True if the other members would keep quorum without this one."""
+    """Returns True if the other members would keep quorum without the given node."""
     here: Callable[[int], Here]
     """Returns what the guard has reported about a group on this node, whatever the table says."""
     votes: MemberVotes
@@ -68,7 +71,7 @@ class View:
         return self.here(group).runs
 
     def named(self, nodes: Iterable[int]) -> str:
-        """Return the names of some nodes, for a sentence."""
+        """Return the names of some nodes as a short list for use in a sentence."""
         return abbreviate([self.names.get(nodeid) or str(nodeid) for nodeid in sorted(set(nodes))])
 
 
