@@ -106,8 +106,8 @@ ConfigChangeCallback = Callable[["Handle", ConfigChange], object]
 class Handle(MulticastHandle[Event]):
     """A connection to the EVS service, which can join many groups (evs_initialize(3)).
 
-    A group name has at most 32 bytes; a str is encoded as UTF-8.  The first event is the current
-    configuration.
+    A group name has at most 32 bytes; a str is encoded as UTF-8, and a shorter name is padded with NULs.
+    Groups need not be created.  The first event is the current configuration.
     deliver, confchg: called by `dispatch` with the handle and a `Deliver` or `ConfigChange`.  `dispatch`
     drops an event that has no callback.  `events` and `aevents` need no callbacks.
     context, retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.

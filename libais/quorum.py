@@ -152,7 +152,7 @@ class Handle(ContextHandle[Event]):
         """Subscribe to quorum events (quorum_trackstart(3)).
 
         flags: CURRENT sends the current state once.  CHANGES sends it and all later changes.  CHANGES_ONLY
-        sends only the changes.
+        sends only the changes.  The events for the current state are pending when the call returns.
         Raises ExistError if changes are already being tracked; the current state is still sent.
         """
         request = TrackstartRequest(QuorumRequest.TRACKSTART, TRACKSTART_REQUEST.size, flags)

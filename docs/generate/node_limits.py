@@ -12,6 +12,9 @@ from aisexec.diagnostics import blackbox, log_outputs, recorder
 from aisexec.host import realtime
 from aisexec.journal import limits as journal
 from aisexec.loop import reconfiguring
+from aisexec.net import limits as net
+from aisexec.net.knet import limits as knet
+from aisexec.net.rdma import limits as rdma
 from aisexec.services.configuration.distribution import limits as distribution
 from aisexec.services.failover.alerts import limits as alerts
 from aisexec.services.failover.amf import limits as amf
@@ -47,6 +50,23 @@ CLUSTER: Final = (
         "Further nodes cannot join until the daemon restarts.",
     ),
     Limit("knet links between two nodes", count(config.LINKS_MAX), "The configuration is rejected."),
+    Limit(
+        "Socket buffer that the daemon requests",
+        f"{size(knet.SOCKET_BUFFER)} per knet link, {size(net.UDPU_BUFFER_SIZE)} with udpu,"
+        f" {size(net.UDP_BUFFER_SIZE)} with udp",
+        "The kernel drops packets, and the ring retransmits them.",
+    ),
+    Limit("Size of a received datagram", size(net.RECEIVE_SIZE_MAX), "The datagram is dropped."),
+    Limit(
+        "Size of an RDMA datagram",
+        f"{size(rdma.DATAGRAM_MAX)}, or less if `netmtu` or a port's MTU is lower",
+        "The frame is sent in fragments.",
+    ),
+    Limit(
+        "Messages that a node resends after a membership change",
+        count(totem.RECOVERY_QUEUE_SIZE),
+        "Only the newest messages are resent.",
+    ),
     Limit("Name of a quorum device", size(votequorum.QDEVICE_NAME_SIZE - 1), returns("INVALID_PARAM")),
     Limit("Extra information of a quorum device", size(votequorum.EXTRA_INFO_MAX), returns("INVALID_PARAM")),
     Limit(

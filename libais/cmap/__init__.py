@@ -416,6 +416,7 @@ class Handle(ContextHandle[Notification]):
         callback: called by `dispatch` with the handle and a `Notification`.  `events` and `aevents` need no
         callback.  A change that matches several tracks is reported once for each.
         Setting a key to its current value is not reported.  Keys of the stats map are polled for changes.
+        At the limit on tracks, the call raises NoResourcesError.
         Raises NameTooLongError, InvalidParamError for unknown events, and NotSupportedError if a prefix in
         the stats map is tracked without both ADD and DELETE.
         """

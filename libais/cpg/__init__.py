@@ -11,6 +11,9 @@ are raised as exceptions from `libais.errors`, one class per cs_error_t.
 
 Threads and greenlets may share a handle; events are delivered in order, to one of them at a time.  With
 asyncio, use the calls with the prefix `a`.  After a fork, the child must open a new handle.
+
+A handle detects the daemon's exit within a quarter of a second, even during a call.  It first hands out the
+events that were already delivered, and then raises LibraryError.
 """
 
 from __future__ import annotations

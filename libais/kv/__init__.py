@@ -67,6 +67,8 @@ set_public_module(__name__)
 class Handle(Operations, Closing):
     """A connection to the store, which threads may share.  A timeout of None waits for the daemon's answer.
 
+    The handle starts no thread and does not reconnect.  Without quorum, its calls fail at once.
+
     retry_for: the seconds for which connecting waits for the daemon to start.
     """
 

@@ -12,7 +12,8 @@ raised as exceptions from `libais.errors`, one class per cs_error_t.
 
 `register` turns the calling process into the supervisor, which restarts its child according to the policy and
 finally exits with the child's status.  Register before creating threads, connections or greenlets, because
-the child does not inherit them in a usable state.
+the child does not inherit them in a usable state.  Under gevent, the child's calls are cooperative, but the
+supervisor is not.
 """
 
 from __future__ import annotations
