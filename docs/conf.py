@@ -30,7 +30,8 @@ BUILT_IN_BASES = "object, tuple, int, str, Enum, BaseException, OSError, Generic
 autodoc_member_order = "bysource"
 autodoc_default_options = {"members": True, "undoc-members": True, "inherited-members": BUILT_IN_BASES}
 autodoc_preserve_defaults = True
-toc_object_entries_show_parents = "hide"
+# The theme copies every table of contents for every page. Listing each method would slow the build.
+toc_object_entries = False
 # Several modules have a class of the same name, so the link in a signature can be ambiguous.
 suppress_warnings = ["ref.python"]
 
