@@ -227,7 +227,7 @@ class Commands:
     def _declare_gone(self, name: str) -> Verdict:
         """Accept an operator's confirmation that a lost node is off.
 
-        The node need not host units, because the lock service needs the confirmation too.
+        A node without AMF units is accepted too, because the lock service also waits for this confirmation.
         """
         target = find_entity(self._status.table.cluster, name)
         if target is not None and target.entity is not Entity.NODE:

@@ -5,7 +5,8 @@ normally fences a lost node by itself, so this module requests a fence in only t
 
 * The ledger has released the node without fencing it.
 * The node is a member again, but may still hold DLM locks.
-* The ledger is giving the node `totem.lease` to return. DLM cannot take a node back with its locks.
+* The ledger is delaying the fence by `totem.lease` in case the node returns. That delay is of no use to DLM,
+  which cannot readmit a node that still has its locks.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE, Configuration
 
 MEMBER_GRACE: Final = 60.0
-"""The seconds that a member gets to restart its dlm_controld, or to report that it runs nothing."""
+"""Seconds before a rejoined node is fenced, unless it restarts dlm_controld or reports being idle."""
 
 NOTICE_DELAY_MAX: Final = 5.0
-"""The most seconds by which dlm_controld is assumed to notice a failure later than this daemon."""
+"""dlm_controld is assumed to notice a node's failure at most this many seconds after this daemon does."""
 
 RETRY_DELAY: Final = 10.0
 """Seconds between a failed request to fence a node and the next one."""
@@ -55,7 +56,10 @@ class DlmFencing:
         return self._peers.setdefault(nodeid, _Peer())
 
     def on_configuration(self, change: Configuration) -> None:
-        """Note the nodes that have joined. Must be called before the ledger synchronises."""
+        """Note the nodes that have joined.
+
+        Call this before the ledger synchronises, because the ledger then forgets that these nodes were off.
+        """
         context = self._context
         for nodeid in change.joined:
             peer = self._peer(nodeid)
@@ -77,7 +81,8 @@ class DlmFencing:
         """
         context, peer, name = self._context, self._peer(nodeid), self._ledger.fences.name_of(nodeid)
         failed_at = context.now - (context.wall_time / 1e9 - fail_time)
-        # Both clocks have to agree, so that a step of the wall clock cannot make an old proof look new.
+        # The node must have rejoined after the failure by both the monotonic clock and the wall clock.
+        # Otherwise a step of the wall clock could make a proof from before the failure look recent.
         was_off = peer.off_until[0] >= failed_at + 1 and peer.off_until[1] >= fail_time + 1
         wait = "" if was_off or self._is_off(nodeid) else self._wait(nodeid, failed_at)
         if peer.logged != (fail_time, wait):

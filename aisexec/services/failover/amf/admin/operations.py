@@ -1,4 +1,8 @@
-"""Administrative operations: validated on the node that is asked, then validated and applied on all nodes."""
+"""Validates and applies administrative commands.
+
+The node that receives a command from a client validates it before sending it. On delivery, every node
+validates the command again and applies it.
+"""
 
 from __future__ import annotations
 

@@ -13,9 +13,10 @@ class Outages:
         self._context = context
         self._since: dict[int, float] = {}
         self.lost_at: float | None = None
-        """While a lost node is being released, the time at which the node was lost; otherwise None.
+        """The time at which a node was lost, or None.
 
-        The outages of that node's services are measured from this time.
+        The engine sets this when it releases the node or one of its units. The next `update` clears it, and
+        measures the new outages from the loss instead of from the release.
         """
         self.last = 0.0
         self.longest = 0.0

@@ -33,7 +33,7 @@ class Progress(Enum):
 
     SENT = auto()
     DROPPED = auto()
-    """All nodes have ignored the command, because it was delivered between two terms."""
+    """All nodes have ignored the command, because the ledger had no term when the command was delivered."""
     APPLIED = auto()
 
 
@@ -72,7 +72,7 @@ class PendingCommands:
                 return
 
     def on_reload(self) -> None:
-        """Fail the commands that have not been applied: they name entities by their old numbers."""
+        """Fail the commands that have not been applied, because the reload has renumbered their targets."""
         for client, pending in list(self._pending.items()):
             if pending.progress is not Progress.APPLIED:
                 self._answer(client, CsError.BAD_OPERATION, "amf.conf has just changed; repeat the command")

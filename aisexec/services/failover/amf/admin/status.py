@@ -24,10 +24,11 @@ def status_rows(
     """Yield rows for the cluster, its nodes, each instance with its assignments, and all units.
 
     Component rows are included for unfinished assignments, or for all assignments if `components` is set.
-    `lost_since` has the time at which each absent node was lost, or 0.
+    `lost_since` maps each absent node to the time at which it was lost, or to 0 if that is unknown.
 
-    The row of a finished assignment is DISABLED in two cases. If the node reports that the unit does not run,
-    the presence is UNINSTANTIATED. If the node reports that it does not know, the row has no presence.
+    The row of a finished assignment is marked DISABLED if the unit's node reports that the unit does not run,
+    or that the unit's state is unknown. The row's `presence` tells these cases apart: it is UNINSTANTIATED in
+    the first and 0 in the second.
     """
     cluster = table.cluster
     yield Row(

@@ -21,7 +21,7 @@ from aisexec_ipc.health import Release
 from aisexec_ipc.layouts.amf import Entity, Row
 
 ROUNDS_MAX: Final = 8
-"""The most planning rounds over all groups. Several are needed if services displace one another."""
+"""The maximum number of planning passes over all groups. Services that displace others need several."""
 
 
 class Move(NamedTuple):
@@ -46,7 +46,8 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     if not may_act:
         yield from (move.row._replace(note="nobody: there is no quorum") for move in moves)
         return
-    # Rule START: a takeover waits for every absent node, and not only for the one that ran the service.
+    # By the ledger's rule START, a takeover waits until every absent node is released, including the nodes
+    # that did not run the service.
     awaited = sorted({*lost, *takeover.ledger.decision.awaited(Use.SERVICES)})
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)

@@ -51,7 +51,8 @@ class Observer:
     def cluster(self, instances: Iterable[Instance] | None = None) -> ClusterHealth:
         """Return the cluster's health with the given services, by default all.
 
-        The time grows with the number of their units, so a caller in a large cluster asks in batches.
+        The running time grows with the number of units in those services. In a large cluster, callers
+        therefore pass a few services at a time.
         """
         view, name = self.view(), self._context.map.text("totem.cluster_name") or "cluster"
         instances = view.table.cluster.instances if instances is None else instances
@@ -119,8 +120,8 @@ class Observer:
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
         table, ledger = self._status.table, self._ledger
-        # The ledger does not know whether a node without a quorum provider is in maintenance, so the table is
-        # consulted first.
+        # A node in maintenance is released only by an operator. Check the table for that first: a node
+        # without a quorum provider runs no ledger, so this node's ledger does not learn of its maintenance.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
             return Release.OPERATOR
         return ledger.explain.release_of(nodeid)

@@ -52,7 +52,7 @@ class _Service:
         self.units = [table.cluster.units[number] for number in self.group.units]
         self.present = [unit for unit in self.units if not unit.nodeid or unit.nodeid in table.present]
         self.holders = [unit for unit in self.present if self._may_be_active(unit)]
-        """The units on members that may be active for the service."""
+        """The units that are on ring members and might be active for the service."""
         confirmed = table.actives(instance.number)
         self.active = [unit for unit in self.holders if unit.number in confirmed]
         self.why = f"{SEE_WHY} {instance.label}"
@@ -128,8 +128,9 @@ class _Service:
     def _awaits(self, nodes: Iterable[int]) -> Verdict | None:
         """Return the verdict for a service that waits for an absent node, or None if it does not.
 
-        `nodes` are the nodes on which the service may be running. A service that no member holds waits for
-        every absent node, regardless of where it ran last (the ledger's rule START).
+        `nodes` are the nodes on which the service might be running. If this partition is allowed to run the
+        service, only those nodes count. Otherwise the service waits until every absent node is released,
+        regardless of where it ran last (the ledger's rule START).
         """
         absences = self.view.absences
         suspects = [one for one in nodes if one in absences and absences[one].awaited]
@@ -273,7 +274,7 @@ class _Service:
     def _broken(self) -> Verdict | None:
         """Return the verdict if an active unit does not work.
 
-        It is only DEGRADED if another active unit works.
+        If another active unit still works, the state is DEGRADED rather than FAILED or UNKNOWN.
         """
         broken = [verdict for unit in self.active if (verdict := self._outage(unit))]
         if not broken:
@@ -385,7 +386,10 @@ class _Service:
 
 
 def _named(unit: Unit, problem: str) -> str:
-    """Return a unit's problem so that the node's name appears once. A locked node is called "on standby"."""
+    """Return a unit's problem with the node's name in front, unless the text already begins with that name.
+
+    A locked node is described as "on standby", as in `aisctl node standby`.
+    """
     if problem == f"node {unit.node} is locked":
         problem = f"node {unit.node} is on standby"
     if problem.startswith(f"node {unit.label} "):

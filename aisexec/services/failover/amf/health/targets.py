@@ -17,7 +17,7 @@ NO_VOTE: Final = "the node has no quorum, because the quorum device does not vot
 
 
 def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]]) -> Iterator[Group]:
-    """Yield the groups that a group refers to, directly or through others."""
+    """Yield the groups that can be reached from `group` by following `edges` one or more times."""
     seen, waiting = {group.number}, [group]
     while waiting:
         for number in edges(waiting.pop()):
@@ -52,8 +52,9 @@ def _own_problem(table: Table, unit: Unit) -> str:
     if problem := table.fitness.get(unit.number, FIT).reason:
         return problem
     trouble = table.troubles.get(unit.number)
-    # If a unit runs nothing, any other trouble that it reports is a past restart loop. That does not keep the
-    # unit from starting, so it is ignored.
+    # Replicas and SA-aware units run even as standbys, so any trouble counts for them. Other units run
+    # nothing until they take over. For those, trouble without `has_failed` or `is_unknown` is a past restart
+    # loop, which does not prevent a start.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
     if unit.replica is None:

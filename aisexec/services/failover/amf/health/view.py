@@ -23,13 +23,13 @@ class Absence(NamedTuple):
     awaited: str = ""
     """What a takeover from the node waits for, as a phrase that follows "waiting for".
 
-    Empty after the release.
+    The string is empty once the node has been released.
     """
     release: Release = Release.TIME
     departure: Departure | None = None
     """Why the node is off, if a member knows that."""
     has_joined: bool = True
-    """False if neither this daemon nor the ledger's current term has seen the node as a member."""
+    """True if this daemon has seen the node as a member, or the ledger's term records that it was one."""
 
 
 class Here(NamedTuple):
@@ -51,10 +51,10 @@ class View:
     absences: Mapping[int, Absence]
     quorate: bool
     is_synchronised: bool
-    """False while a ring is being formed, so that the table may be outdated."""
+    """False while a ring is being formed. The table might be outdated during that time."""
     participates: bool
     may_run_twice: bool
-    """True if a partitioned node may run the services at the same time as this partition (split brain)."""
+    """True if a partitioned node might run the services at the same time as this partition (split brain)."""
     survives: Callable[[int], bool]
     """Returns True if the other members would keep quorum without the given node."""
     here: Callable[[int], Here]
@@ -76,7 +76,7 @@ class View:
 
 
 class Verdict(NamedTuple):
-    """The outcome of one rule. See `ServiceHealth` for the fields."""
+    """The outcome of one of the rules in service.py. `ServiceHealth` documents the fields."""
 
     state: Health
     reason: str = ""

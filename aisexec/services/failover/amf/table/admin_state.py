@@ -1,8 +1,8 @@
 """The administrative state file, in which every node saves locks and maintenance across cluster restarts.
 
 The file refers to entities by name, so it stays valid when amf.conf changes. A file is merged into the table
-setting by setting. Release 1.3.4 wrote no JSON key `stamps`; such a file counts as a single command that
-changed every setting.
+setting by setting. A file from release 1.3.4 lacks the JSON key `stamps`, so all its settings count as
+changed at the file's `time`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ ADMIN_STATE_BYTES_MAX: Final = 64 * 1024
 """The size limit of the file, which is enough for several hundred locked entities."""
 
 TIME_MAX: Final = 2**63 - 2**32
-"""The highest timestamp that a file may have. It leaves room for later commands in a signed 64-bit field."""
+"""The highest timestamp that is accepted in a file.
+
+Each later command increases the timestamp, which must still fit into a signed 64-bit field.
+"""
 
 
 class _State(NamedTuple):
@@ -50,7 +53,8 @@ _EMPTY: Final = _State(0, Stamps(), {}, frozenset())
 def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
     """Return the new contents of the state file.
 
-    Settings that are newer in the existing file, `stored`, than in the table are preserved.
+    `stored` is the current contents of the file. If a setting is newer there than in the table, the stored
+    value is kept.
     """
     state = (_merge(table, stored) if table.all_have_ledger else None) or _state_of(table)
     names = names_of_entities(table.cluster)
@@ -116,7 +120,8 @@ def _merge(table: Table, content: bytes) -> _State | None:
         later = saved if saved.stamps.of(one) > own.stamps.of(one) else own
         if one in later.values:
             values[one] = later.values[one]
-    # `admin_time` must advance, so that the `LeaseConfirmed` messages in flight become invalid.
+    # The merge might change maintenance, so a `LeaseConfirmed` sent before the merge must not count. That
+    # message is accepted only if it carries the current `admin_time`, so always advance the time.
     time = max(saved.time, own.time + 1)
     return _State(time, own.stamps.join(saved.stamps), values, own.unleased | saved.unleased)
 

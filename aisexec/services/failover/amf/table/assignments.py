@@ -26,7 +26,8 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     assignment.unconfirmed = table.hosts(table.cluster.units[unit])
     assignment.may_be_active |= role is ACTIVE
     table.dirty_units.add(unit)
-    # If no node hosts the unit, no confirmation will come, so the assignment may be complete already.
+    # A unit of externally started components has no host while none of them is registered. No confirmation
+    # will come then, so check now whether the assignment is complete.
     complete_if_confirmed(table, unit, instance, assignment, assignment.since)
 
 
@@ -63,14 +64,18 @@ def complete_if_confirmed(table: Table, unit: int, instance: int, assignment: As
 
 
 def require_confirmations_again(table: Table) -> None:
-    """Require all hosts to confirm unfinished assignments again. Snapshots omit partial confirmations."""
+    """Discard the confirmations that unfinished assignments have collected so far.
+
+    A snapshot does not say which of a unit's nodes have already confirmed. To keep the tables equal, every
+    node discards that information during synchronisation, and the units send their confirmations again.
+    """
     for unit, instances in enumerate(table.unit_assignments):
         for assignment in instances.values():
             assignment.unconfirmed = set() if assignment.done else table.hosts(table.cluster.units[unit])
 
 
 def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None) -> None:
-    """Remove a stopped unit's assignments. If `up_to` is given, keep those with higher serials."""
+    """Remove a stopped unit's assignments, except those whose serial is above the optional `up_to`."""
     for instance, assignment in list(table.unit_assignments[unit.number].items()):
         if up_to is not None and assignment.serial > up_to:
             continue

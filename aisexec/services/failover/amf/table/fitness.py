@@ -44,7 +44,7 @@ def apply_fitness(table: Table, report: FitnessReport, sender: int, time: int) -
 
 
 def forget_fitness(table: Table) -> None:
-    """Drop all reports. Snapshots do not carry them, so the nodes repeat them after a merge."""
+    """Drop all fitness reports. Snapshots omit them, so each node sends its own again after a merge."""
     table.fitness.clear()
     table.rechecking.clear()
 
@@ -77,8 +77,9 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))
     states = {unit: assess(table, units[unit]) for unit in able}
-    # Untested nodes delay a start only if they rank before the first fit standby. A failover to that standby
-    # therefore need not wait for the other nodes.
+    # A node is untested until it has reported the first results of its checks. A start waits for the untested
+    # nodes that come before the first fit standby in `able`. It ignores the later ones, so that they do not
+    # delay a failover to that standby.
     ahead = takewhile(lambda unit: not (unit in standby and states[unit].is_fit), able)
     if not active and any(states[unit].is_untested for unit in ahead):
         # No unit is chosen yet, because the first result of an untested node could change the choice.
@@ -120,8 +121,7 @@ def assess(table: Table, unit: Unit) -> Assessment:
     for group in _followers(table, unit):
         own = table.ties.units.get((group.number, unit.nodeid))
         family += [own] if own else []
-        # If the follower has no unit on this node, the node counts as being as unfit as the follower's least
-        # fit node.
+        # If the follower has no unit on this node, use the worst fitness among the follower's units.
         reports = (table.fitness.get(one, FIT) for one in ((own.number,) if own else group.units))
         others.append(max(reports, key=lambda one: one.rank))
     combined = Fitness(max(one.shortfall for one in others), sum(one.weight for one in others))

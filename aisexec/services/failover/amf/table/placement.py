@@ -64,7 +64,7 @@ class _Placement:
         return sorted((unit for unit, had in before.items() if had is role), key=self.rank.__getitem__)
 
     def capacity(self, role: HaState) -> int:
-        """Return the most instances that one unit can have in this role."""
+        """Return the maximum number of instances that one unit can have in this role."""
         limit = self.group.max_active if role is ACTIVE else self.group.max_standby
         return limit or len(self.instances)
 

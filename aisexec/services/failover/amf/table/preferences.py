@@ -7,8 +7,8 @@ placement.py keeps every instance where it is for as long as possible. This modu
 placement.py, and defines the three preferences for which a healthy service moves. The most urgent is first:
 
 1. Another node can run all the followers that the current node can run, and at least one more.
-2. Another node runs fewer services that this service should give way to.
-3. A node that is listed earlier in `nodes` has been usable for the failback delay.
+2. On another node, this service would be in the way of fewer services (see `Merit.obstructs`).
+3. A node that is listed earlier in `nodes` has been usable for the whole failback delay.
 
 A move never undoes a more urgent preference, and its target is never a unit that has failed. Services
 therefore do not move back and forth.
@@ -56,8 +56,8 @@ class Merit(NamedTuple):
     obstructs: frozenset[int]
     """The services that the group would obstruct on the node.
 
-    These are the services there that it should give way to, and those that should give way to it but have no
-    other usable node.
+    The group obstructs a service in two cases. Either the service runs on the node and the group should give
+    way to it, or the service should give way to the group but has no other usable node.
     """
     displaces: frozenset[int]
     """The services that would have to leave the node to make way for the group."""
@@ -70,7 +70,7 @@ class Decision(NamedTuple):
     move: Move | None = None
     """The move that `plan` begins, if any."""
     failback_targets: frozenset[int] = frozenset()
-    """The units that the group fails back to once their delay has passed."""
+    """The units to which the group could fail back, whether or not the failback delay has passed."""
 
 
 def has_preferences(table: Table, group: Group) -> bool:
@@ -187,9 +187,9 @@ def _usable_nodes(table: Table, group: Group) -> list[int]:
 def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> Iterator[tuple[Group, str]]:
     """Yield each follower that should run, with the reason why it could not run on the node of `unit`.
 
-    The reason is "" if the follower could run there. An earlier failure of the follower on that node counts
-    as a reason, with two exceptions: `is_retry` is set, or the unit's group is already planned on that node,
-    so that the follower is retried there anyway.
+    The reason is "" if the follower could run there. An earlier failure of the follower on that node normally
+    counts as a reason. It is ignored if `is_retry` is set. It is also ignored if the unit's group is already
+    planned on that node, because the follower is then retried there anyway.
     """
     group, ties, nodeid = table.cluster.groups[unit.group], table.ties, unit.nodeid
     counts_failures = not (is_retry or table.occupies(group, nodeid))
@@ -243,8 +243,9 @@ def apply_decision(table: Table, group: Group, decision: Decision) -> None:
 def note_failure(table: Table, unit: Unit, time: int) -> None:
     """Remember that a unit has failed. Call this while the unit still has its assignments.
 
-    If the service had been active for the whole repair period, the service itself is evidently not broken.
-    Its earlier failures on other nodes are then forgotten, so that each node gets one more try.
+    If the unit had been active for at least `repairs.period` seconds before it failed, the service itself is
+    evidently able to run. The service's earlier failures on other nodes are then forgotten, so that each node
+    gets one more try.
     """
     group = table.cluster.groups[unit.group]
     long_ago = time - group.repairs.period * NANOSECONDS
@@ -259,7 +260,11 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
 
 
 def note_operator_move(table: Table, unit: Unit) -> None:
-    """Let an operator's move overrule failback, preferred separation and earlier failures on that node."""
+    """Record that an operator has moved a service to `unit`.
+
+    The move overrules failback and `prefer_apart`. Earlier failures of the service and its followers on the
+    unit's node are forgotten.
+    """
     group = table.cluster.groups[unit.group]
     table.units[unit.number].is_chosen = table.all_have_ledger and _has_soft_rules(table, group)
     for member in _family(table, group):

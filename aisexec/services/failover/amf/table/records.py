@@ -62,7 +62,7 @@ class Trouble(NamedTuple):
 
 
 class Failback(IntEnum):
-    """The progress of a service's delayed failback to a unit. Only preferences.py resets it."""
+    """The progress of a service's delayed failback to a unit. preferences.py starts and cancels the delay."""
 
     NONE = 0
     WAITING = 1
@@ -84,9 +84,9 @@ class UnitState:
     registered_on: dict[int, int] = field(default_factory=dict)
     """The node on which each externally started component has registered, by component index."""
     has_failed: bool = False
-    """True if the unit has failed before, so that no preference moves a healthy service to it.
+    """True if the unit has failed before. preferences.py never moves a healthy service to such a unit.
 
-    Unlike `fault`, this flag stays set after the retry delay.
+    `fault` is cleared when the unit's retry delay expires, but this flag stays set.
     """
     is_chosen: bool = False
     """True while the unit is active because of an operator's move, which overrules preferences."""
@@ -108,7 +108,7 @@ class NodeState:
 
 
 class PreviousActive(NamedTuple):
-    """The unit that was last active for an instance, and whether it was quiesced or failed."""
+    """The unit that was last active for an instance. `quiesced` is False if it failed or was released."""
 
     unit: int
     quiesced: bool

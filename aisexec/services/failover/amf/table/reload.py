@@ -19,8 +19,9 @@ from aisexec_ipc.layouts.amf import Entity
 def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """Return the table for a new configuration, matching units by node id and other entities by name.
 
-    New instances must wait until the removed ones have stopped. If a member has no ledger, they wait only
-    when every member's `Hello` has arrived or this node is the only member.
+    An added instance might be a removed one under a new name, so added instances wait until the removed ones
+    have stopped. This wait always applies if all members have a ledger. Otherwise it applies only if
+    `has_all_hellos` is set or this node is the only member.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
@@ -53,10 +54,10 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
 
 
 def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
-    """Keep new instances from starting while they may already be running.
+    """Keep new instances from starting while they might already be running.
 
-    A new instance may be a removed one under a new name, or may be running on a lost peer. The removal may
-    also date from an earlier reload. `Table.leftovers` therefore remembers the nodes that ran removed
+    A new instance might be running on a lost peer, or might be a removed instance under a new name. The old
+    name can have been removed by an earlier reload, so `Table.leftovers` remembers the nodes that ran removed
     instances, until those nodes have stopped them or have been released.
     """
     if old.retained is not None:
@@ -79,7 +80,8 @@ def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int
 def _hosts_of_removed_steps(old: Table, new: Table) -> set[int]:
     """Return the nodes that may still run a component that the reload has removed from its unit.
 
-    The reload may have moved such a component into a new instance, which must then wait for it to stop.
+    The reload might have moved such a component into a new instance. That instance must not start until the
+    old copy of the component has stopped.
     """
     nodes, units = set(), match_units(old.cluster.units, new.cluster.units, by_nodeid=True)
     for was in old.cluster.units:

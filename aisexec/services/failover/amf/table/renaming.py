@@ -19,7 +19,7 @@ _NODE_PART: Final = re.compile(r",safSu=.*(?=,safSg=)")
 def is_named_after_node(unit: Unit) -> bool:
     """Return True if a unit is renamed along with its node.
 
-    SA-aware units are not: their names must not change.
+    An SA-aware unit never counts as renamed, because its name must not change.
     """
     return bool(unit.nodeid) and unit.name.startswith(f"safSu={unit.node},") and not unit.is_sa_aware
 

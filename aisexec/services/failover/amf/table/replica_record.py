@@ -18,9 +18,10 @@ from aisexec.services.failover.amf.table.attributes import AttributeKey, Attribu
 RECORD_PREFIX: Final = "aisexec-replicas-"
 
 EPOCH: Final = 1 << 24
-"""The size of the range of versions that each primary gets for its changes to the record.
+"""The number of record versions that are reserved for each primary.
 
-A promotion starts the next range, so its version exceeds every version of the previous primary.
+A promotion raises the version to the next multiple of EPOCH, and the primary's later changes add 1. The new
+primary's record therefore outranks every record that the previous primary wrote.
 """
 
 RECORD_CACHE_SIZE: Final = 256
@@ -53,10 +54,11 @@ class ReplicaRecord(NamedTuple):
     """True if an operator has accepted data loss, and the chosen replica has not been promoted yet."""
 
     def advanced(self, primary: int, followers: Set[int]) -> ReplicaRecord:
-        """Return the next version on the way to a record whose current replicas are exactly `followers`.
+        """Return the next version of the record, one step closer to `current == followers`.
 
-        If that goal is reached, return this record. A node is added or removed in two versions, so that it is
-        safe for a version to reach only some of the disks.
+        Return this record if no step is left. Adding or removing a node takes two versions: the node joins
+        `contenders` before `current`, and leaves `current` before `contenders`. It is therefore safe if a
+        version reaches only some of the disks.
         """
         assert primary in followers
         current = self.contenders & followers | {primary}

@@ -81,8 +81,8 @@ def candidates(table: Table, group: Group) -> list[int]:
 def _is_candidate(table: Table, unit: Unit) -> bool:
     """Return True if placement may use the unit.
 
-    A unit on a lost node remains a candidate while it may be active. Its services therefore do not move until
-    the node is released.
+    A unit on a lost node remains a candidate while it might still be active. Its services therefore do not
+    move until the node is released.
     """
     assignments = table.unit_assignments[unit.number]
     if unit.nodeid and table.is_in_maintenance(unit.nodeid) and unit.nodeid in table.present:
@@ -148,8 +148,9 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
     config = table.cluster.units[unit]
     has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
     if current.role is ACTIVE and planned is not ACTIVE:
-        # If a move by preference had to wait for dependents to stop, `_record_move` has already stored its
-        # reason. The generic reason "moved" must not overwrite that one.
+        # A move that preferences.py chose in an earlier round might have waited for dependents to stop.
+        # `_record_move` stored the reason for the move in that round, so do not overwrite it with the generic
+        # "moved".
         reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
         if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"

@@ -1,8 +1,8 @@
 """The time at which each administrative setting last changed, for merging the settings one by one.
 
 A setting's stamp is the value of `Table.admin_time` after the command that changed it. That value exceeds
-every stamp that the partition knows. The wall clock therefore decides the order of two commands only if
-neither partition knew of the other's command.
+every stamp that the partition knows. A command therefore always wins over the commands that its partition
+already knew. The wall clock matters only when two partitions have changed a setting independently.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from typing import Final, NamedTuple
 from aisexec_ipc.layouts.amf import Entity
 
 STAMPS_MAX: Final = 256
-"""The most settings that have their own stamp. A setting that was reset to its default also counts."""
+"""The maximum number of stamps in `Stamps.recent`.
+
+Resetting a setting to its default is a change like any other, so that setting also uses up a stamp.
+"""
 
 
 class Setting(NamedTuple):

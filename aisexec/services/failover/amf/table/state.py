@@ -50,9 +50,9 @@ class Table:
     may_assign: bool = False
     """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
     retained: frozenset[int] | None = None
-    """The only instances that this partition may run, or None if it may run all of them.
+    """The instances that this partition is allowed to run, or None if there is no restriction.
 
-    It is set while an absent node may be running the other instances.
+    The restriction applies while an absent node might be running the other instances.
     """
     is_splitting: bool = False
     """True during a transitional configuration that has lost members."""
@@ -69,9 +69,9 @@ class Table:
     all_have_ledger: bool = True
     """False if some member has no quorum provider, and therefore no ledger.
 
-    In that case the newest administrative state file replaces all others as a whole, and fitness, preferences
-    and replica records are disabled. Release 1.4.0 behaves the same way, and the tables of both releases must
-    stay equal.
+    In that case node fitness, placement preferences and replica records are disabled. Administrative state
+    files are not merged setting by setting either: the newest file replaces all others. These rules match
+    release 1.4.0, because both releases must compute the same table during a rolling upgrade.
     """
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
@@ -81,9 +81,13 @@ class Table:
     unit_assignments: list[dict[int, Assignment]] = field(default_factory=list)
     """The same objects as in `assignments`, by unit and then by instance."""
     orphans: dict[int, set[int]] = field(default_factory=dict)
-    """For each instance, the nodes on which it may still be active in a unit that a reload has removed."""
+    """For each instance, the nodes that might still run it in a unit that a reload has removed."""
     leftovers: set[int] = field(default_factory=set)
-    """The nodes that may still run an instance that a reload has removed. Empty unless `all_have_ledger`."""
+    """The nodes that might still run an instance that a reload has removed.
+
+    An instance that a later reload adds waits for these nodes, because it could be the removed one under a
+    new name. The set is empty unless `all_have_ledger` is true.
+    """
     previous_active: dict[int, PreviousActive] = field(default_factory=dict)
     """The last active unit of each instance that is being handed over."""
     handovers: dict[int, str] = field(default_factory=dict)
@@ -97,7 +101,7 @@ class Table:
     fitness: dict[int, Fitness] = field(default_factory=dict)
     """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
     rechecking: set[int] = field(default_factory=set)
-    """The units whose nodes have to report again, because the fitness of another node has changed."""
+    """The units that await a new `FitnessReport`, because another unit of their group has changed fitness."""
     troubles: dict[int, Trouble] = field(default_factory=dict)
     """The reported trouble of each unit. Placement ignores it, and snapshots omit it."""
     dirty_groups: dict[int, None] = field(default_factory=dict)
@@ -144,7 +148,7 @@ class Table:
         self.mark_related(group)
 
     def mark_related(self, group: int) -> None:
-        """Queue the groups that are tied to `group` by `with`, `after` or a separation for scheduling."""
+        """Queue for scheduling the groups that `with`, `after`, `apart` or `prefer_apart` ties to `group`."""
         self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
         if self.all_have_ledger:
             self.dirty_groups.update(dict.fromkeys(self.ties.affected[group]))
@@ -171,7 +175,7 @@ class Table:
         return self.admin.get((entity, number), Admin.UNLOCKED)
 
     def permits(self, instance: int) -> bool:
-        """Return True if this partition may make an instance active."""
+        """Return True if this partition is allowed to make an instance active."""
         return self.may_assign and (self.retained is None or instance in self.retained)
 
     def hosts(self, unit: Unit) -> set[int]:
@@ -246,7 +250,10 @@ class Table:
         return [unit for unit, one in self.assignments[instance].items() if one.role is ACTIVE and one.done]
 
     def conflicts(self, instance: int, unit: int) -> list[int]:
-        """Return the other units that may be active for an instance which allows only one active unit."""
+        """Return the units other than `unit` that might be active for an instance.
+
+        The list is empty if the group allows several active units, because those do not conflict.
+        """
         if not has_single_active(self.cluster.groups[self.cluster.units[unit].group]):
             return []
         assignments = self.assignments[instance].items()
@@ -304,7 +311,7 @@ class Table:
     # The data of replicas.
 
     def guards_replicas(self, group: Group) -> bool:
-        """Return True if the group has a replica record, so that only current replicas are promoted."""
+        """Return True if promotion is limited to the replicas that the group's record lists as current."""
         return self.all_have_ledger and has_one_primary(self.cluster, group)
 
     def nodes_of(self, group: Group) -> frozenset[int]:
@@ -317,7 +324,7 @@ class Table:
         return any(one.role is ACTIVE and self.cluster.units[n].nodeid in self.present for n, one in assigned)
 
     def replica_record(self, group: Group) -> ReplicaRecord:
-        """Return the newest record of the group's current replicas that the members have."""
+        """Return the record of the group's current replicas, in the newest version that any member has."""
         return read_record(self.attributes, group, self.nodes_of(group))
 
     def record_statuses(self, group: Group) -> Mapping[int, RecordStatus]:
@@ -333,7 +340,7 @@ class Table:
         }
 
     def is_record_certain(self, group: Group) -> bool:
-        """Return True if no absent node can have a newer record of the group."""
+        """Return True if no absent node can have a newer replica record for the group than the members."""
         return any(one.is_certain for one in self.record_statuses(group).values())
 
     def data_state(self, group: Group, nodeid: int) -> DataState:
@@ -354,7 +361,7 @@ class Table:
     def coordinator(self) -> int:
         """The participating member with the lowest node id.
 
-        Only this node sends the cluster-wide messages that are triggered by timers and quorum changes.
+        When a timeout or a quorum change calls for a cluster-wide message, the coordinator alone sends it.
         """
         return min(self.present, default=0)
 
@@ -373,7 +380,11 @@ class Table:
 
     @property
     def unreleased(self) -> set[int]:
-        """The nodes that may run services: those that are ready, and those with removed units."""
+        """The nodes that might be running services.
+
+        These are the nodes that are marked `ready`, and those that might still run a unit or an instance that
+        a reload has removed.
+        """
         ready = {nodeid for nodeid, node in self.nodes.items() if node.ready}
         return ready.union(self.leftovers, *self.orphans.values())
 
@@ -385,7 +396,7 @@ class Table:
 
     @property
     def absent_without_lease(self) -> set[int]:
-        """The absent nodes that block the cluster's startup because they may run services without a lease."""
+        """The absent nodes that might be running services without a lease, and so block cluster startup."""
         absent = self.nodes.keys() - self.present if self.phase is Phase.GATHERING else ()
         return {nodeid for nodeid in absent if self.runs_without_lease(nodeid)}
 

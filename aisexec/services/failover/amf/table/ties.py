@@ -16,15 +16,15 @@ class Ties(NamedTuple):
     followers: Mapping[int, tuple[int, ...]]
     """The groups that must run `with` each group, directly or indirectly, sorted by `order`.
 
-    A group may move to another node so that its followers can run. Only a group with a single active copy has
-    followers, and an optional group is not a follower.
+    The scheduler moves a group if more of its followers can run on another node. A group with several active
+    copies has no followers. A group that is marked `optional` never counts as a follower.
     """
     excluded: Mapping[int, tuple[int, ...]]
-    """The groups that must never be active on the same node as the group, whichever of the two gives way."""
+    """For each group, the groups that must never be active on its node (`apart`, in either direction)."""
     yielding: Mapping[int, tuple[int, ...]]
     """The groups that must or should leave a node when the group runs there (`apart` and `prefer_apart`)."""
     affected: Mapping[int, tuple[int, ...]]
-    """The groups whose placement may change when the group's state or plan does."""
+    """For each group, the other groups whose placement might change when its state or plan changes."""
     units: Mapping[tuple[int, int], Unit]
     """The units by group number and node id."""
     needed: frozenset[int]
@@ -35,8 +35,8 @@ def index_ties(cluster: Cluster) -> Ties:
     """Return the index of a configuration."""
     groups = cluster.groups
     leaders = {one.number: _reachable([one.number], lambda number: groups[number].beside) for one in groups}
-    # A group's leaders are the groups that it runs `with`, directly or indirectly. A group always has more
-    # leaders than any of its leaders has, so sorting by their number gives a topological order.
+    # A group's leaders are the groups that it runs `with`, directly or indirectly. If A runs with B, then A's
+    # leaders include B and all of B's leaders. Sorting by the count of leaders therefore puts B before A.
     ordered = sorted(groups, key=lambda one: len(leaders[one.number]))
     followers: dict[int, list[int]] = {one.number: [] for one in groups}
     excluded: dict[int, list[int]] = {one.number: [] for one in groups}

@@ -65,7 +65,8 @@ def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
         return
     table.nodes[nodeid] = NodeState()
     if table.cluster.any_node and all(node.nodeid != nodeid for node in table.cluster.nodes):
-        # A snapshot would omit this node's entry, so the entry is deleted to keep all tables equal.
+        # amf.conf does not list this node, and snapshots omit a blank `NodeState`. A table restored from a
+        # snapshot would therefore lack the entry, so delete it here too to keep all tables equal.
         del table.nodes[nodeid]
     table.attributes.drop(nodeid)
     for unit in table.cluster.units:
@@ -89,8 +90,10 @@ def adopt_running(
 ) -> None:
     """Record that a node runs these units and no others.
 
-    A unit is told to stop if another unit may already be active for its instance. If `retains` is set, the
-    active instances are also added to `Table.retained`, because release 1.4.0 sends no `Keep` for them.
+    A unit is told to stop if another unit may already be active for its instance.
+
+    A node normally adds its active instances to `Table.retained` by sending `Keep`, but release 1.4.0 does
+    not send that message. If `retains` is set, this function adds them instead.
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
@@ -112,8 +115,9 @@ def _adopt_unit(
 ) -> None:
     unit, standby, complete = running
     conflicts = table.conflicts(instance, unit)
-    # During cluster startup, no node has acted on its reported units yet. A unit that runs completely may
-    # therefore displace conflicting units that run only in part.
+    # If two nodes report the same instance, the first report normally wins. During cluster startup, however,
+    # no node has acted on its reported units yet. A unit whose components all run is then allowed to displace
+    # units that are only partly running.
     displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
     if displaces and complete and not standby:
         while conflicts:
@@ -147,7 +151,8 @@ def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
 def set_node_stopping(table: Table, nodeid: int) -> None:
     """Mark a member as shutting down.
 
-    Its services move as if it were locked, but the mark ends with the ring.
+    The node's services move away as if the node were locked. Unlike a lock, the mark is cleared when a new
+    ring forms.
     """
     table.stopping |= {nodeid}
     table.mark_all_groups()
@@ -163,8 +168,8 @@ def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
 def retain_active(table: Table) -> None:
     """Restrict this partition to the instances that the table shows as possibly active on its members.
 
-    This replaces the members' `Keep` messages if some member sends none, because it runs release 1.4.0 or has
-    no ledger.
+    Normally each member reports its own instances with `Keep`. A member that runs release 1.4.0 or has no
+    ledger sends no `Keep`, so a ring with such a member uses this function instead.
     """
     if table.retained is None:
         table.retained = frozenset(
@@ -266,7 +271,8 @@ def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
 def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) -> None:
     """Set or clear a unit's fault.
 
-    An error report sets the fault only for an external component. The runner recovers all other components.
+    An error report sets the fault only if the component is external, which means that AMF does not start it.
+    For any other component, the runner on the unit's node handles the error.
     """
     unit, state = table.cluster.units[report.unit], table.units[report.unit]
     component = unit.components[report.component]
@@ -313,7 +319,8 @@ def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) ->
     """Set the nodes that are in maintenance to `nodes`.
 
     A node that leaves maintenance is marked `unleased` until it confirms that its lease is enforced again.
-    `restored` means that `nodes` comes from a state file, which already records the nodes with that mark.
+    During cluster startup this includes nodes that have not reported yet, unless `restored` is set.
+    `restored` means that `nodes` comes from a state file, which has its own list of `unleased` nodes.
     """
     unknown = not restored and table.phase is Phase.GATHERING
     if table.maintenance - nodes:
