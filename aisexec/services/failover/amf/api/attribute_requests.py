@@ -1,8 +1,9 @@
 """The library call with which OCF agents read and write node attributes, as with Pacemaker's attrd.
 
-A write is acknowledged after safe delivery. On a primary's node, a write for another node or for the cluster
-also waits until the replica record on disk no longer lists lost replicas as current. When a primary has
-lowered a replica's score, it can therefore continue alone, knowing that this replica will not be promoted.
+A write is acknowledged after safe delivery. If this node runs a primary and writes an attribute of another
+node or of the cluster, the acknowledgement also waits until the replica record on disk no longer lists lost
+replicas as current. An agent relies on this when it lowers a replica's promotion score: once the write
+returns, that replica will not be promoted, so the primary can continue alone.
 """
 
 from __future__ import annotations
@@ -45,9 +46,9 @@ class AttributeRequests:
 
     @property
     def _reaches_all(self) -> bool:
-        """True if a write reaches every node that could take over.
+        """True if a write sent now would reach every node that could take over this node's services.
 
-        False while an absent peer may fence this node.
+        That is not the case, for example, while an absent peer might fence this node and take over.
         """
         status, table = self._status, self._status.table
         peer_may_fence = self._keeper.may_be_fenced
@@ -87,8 +88,8 @@ class AttributeRequests:
             self._pending[self._last_request] = client.id
             self._send(SetAttribute(*key, value, self._last_request))
         elif is_own:
-            # The current members need the value now, because fencing may let them continue without the absent
-            # nodes. Those nodes get the value when they rejoin.
+            # The write cannot reach every node. Send it to the current members anyway, because they might
+            # fence the absent nodes and continue without them. An absent node gets the value when it rejoins.
             self._send(RestoreAttribute(*key, value, self._own[key].time))
             self._respond(client.id, CsError.OK)
         else:
@@ -122,7 +123,7 @@ class AttributeRequests:
                 self._respond(client, CsError.OK if self._reaches_all else CsError.TRY_AGAIN)
 
     def save(self) -> None:
-        """Write the attribute file, even if this daemon has tried to write the same content before."""
+        """Write the attribute file even if nothing has changed, for example because the last write failed."""
         self._persist(again=True)
 
     def _persist(self, *, again: bool = False) -> None:
@@ -148,7 +149,7 @@ class AttributeRequests:
     def fail_pending_writes(self) -> None:
         """Answer TRY_AGAIN to the writes in flight.
 
-        The nodes will drop them, because their digest is outdated.
+        They were sent with an amf.conf digest that is no longer the cluster's, so every node will drop them.
         """
         pending, self._pending = self._pending, {}
         for client in pending.values():

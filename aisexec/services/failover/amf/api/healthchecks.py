@@ -14,8 +14,8 @@ from aisexec_ipc.layouts.amf import AmfNotice, Invoked
 INVOCATION_DELAY = 0.02
 """Seconds added to the period before AMF invokes a healthcheck.
 
-OpenAIS's `testamf1` polls with the period as its timeout, and needs the poll to time out before the callback
-arrives.
+OpenAIS's example program `testamf1` waits for callbacks with a timeout of one healthcheck period. It needs
+that timeout to expire before the next callback arrives.
 """
 
 

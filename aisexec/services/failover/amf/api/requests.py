@@ -130,9 +130,10 @@ class Requests:
         return CsError.OK if is_valid else CsError.BAD_OPERATION
 
     def _start_legacy_healthchecks(self, located: Located) -> None:
-        """Start all configured healthchecks for a client of the old A.01.01 API, which cannot start them.
+        """Start all configured healthchecks for a client of the old A.01.01 API, which has no call for that.
 
-        The client has to answer only while it is active or standby, because it may sleep otherwise.
+        The client must answer them only while it is active or standby. In other states it is allowed to
+        sleep.
         """
         csis = self._local.runners[located.unit.number].unit.csis
         for check in located.component.healthchecks:
@@ -342,7 +343,8 @@ class Requests:
         if error is not CsError.OK or located is None:
             return
         runner = self._local.runners.get(located.unit.number)
-        # Handle the error locally, because only this node knows that a proxy can restart the component.
+        # An `ErrorReported` message would mark an external component's unit as failed. Only this node knows
+        # that a proxy can restart the component, so handle the error locally instead.
         if runner is not None and runner.unit.proxied.controls(located.component):
             self._local.on_fault(located, ": an error was reported", request.recovery)
         else:

@@ -160,8 +160,8 @@ class AgentDriver(ProcessDriver):
         has_failed = component.name in self._env.faults
         variables = replicas.notification_variables(table, unit, component, message, has_failed=has_failed)
         component, action = self._with_variables(component), Action("notify", timeout)
-        # The agent may start a failed resource again in order to stop it cleanly. `keeps` then makes the
-        # guard track the processes that the notify action leaves.
+        # The agent's notify action might restart a failed resource, so that it can be stopped cleanly.
+        # `keeps` makes the guard track the processes of that resource instead of killing them.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
 
     def _prepare_command(self, component: Component) -> Command:

@@ -18,7 +18,7 @@ CsiKey = tuple[str, str]
 WORKING_ROLES = (ACTIVE, HaState.QUIESCING)
 
 FIRST_ROLES: tuple[HaState, ...] = (ACTIVE, STANDBY)
-"""The roles that a component can be given without having been active before."""
+"""The roles that a component can get as its first role. All others require that it has been active."""
 
 
 class CsiAssignments:
@@ -38,7 +38,7 @@ class CsiAssignments:
         self._removing: dict[CsiKey, HaState] = {}
         """The former role of each assignment that is being removed, until the component answers."""
         self._stopping: dict[CsiKey, Csi] = {}
-        """The active assignments that a component was told to give up, until it confirms the stop."""
+        """The active assignments that components have been told to give up, but have not confirmed yet."""
 
     @property
     def has_any(self) -> bool:
@@ -98,7 +98,7 @@ class CsiAssignments:
         self._stopping = {key: renumbered(csi) for key, csi in self._stopping.items()}
 
     def on_interrupted(self) -> None:
-        """Mark assignments as ACTIVE again if their stop was not acknowledged, to repeat that stop."""
+        """Treat each assignment whose stop was not acknowledged as ACTIVE again, so the stop is repeated."""
         self._roles |= {key: (csi, ACTIVE) for key, csi in self._stopping.items()}
         self._stopping.clear()
 

@@ -45,7 +45,8 @@ class Dispatcher:
     def next_number(self) -> int:
         """Return a new request number.
 
-        Numbers follow the clock, so they exceed any that the guard remembers from before a daemon restart.
+        Numbers are derived from the clock, so they exceed the numbers of an earlier daemon, which the guard
+        might still be using.
         """
         self._last_number = max(self._last_number + 1, int(self._context.now * 1e6))
         return self._last_number

@@ -41,17 +41,21 @@ class Host:
     notifier: AgentNotifier
     mode: Mode = Mode.STOP
     is_supervising: bool = False
-    """True if units monitor and restart their held components in mode HOLD.
+    """True if the mode is HOLD and units are allowed to monitor and restart the components they hold.
 
     The guard still enforces the lease.
     """
     is_back_late: bool = False
-    """True if the daemon was absent for a long time, until the mode is RUN again.
+    """True if the daemon has restarted after a long absence. It is reset when the mode becomes RUN.
 
-    Nothing is restarted in place meanwhile, because an operator may have confirmed that the node is off.
+    While it is set, nothing is restarted in place. During the absence, an operator might have stopped the
+    services by hand and confirmed that the node is off.
     """
     recorded_primaries: set[int] = field(default_factory=set)
-    """The groups whose replica may be promoted here, because enough disks record this node as the primary."""
+    """The groups whose replica record names this node as the primary and is stored on enough disks.
+
+    This node is allowed to promote its replicas of these groups.
+    """
     unfencing_problem: str = ""
     """The reason why this node cannot unfence itself, or an empty string.
 
@@ -60,7 +64,7 @@ class Host:
     has_guard_report: bool = False
     """True once the guard has reported what runs.
 
-    If the guard is lost, False until a new guard has reported.
+    It becomes False when the guard is lost, and stays False until a new guard has reported.
     """
 
 

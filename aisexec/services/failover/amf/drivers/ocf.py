@@ -48,9 +48,10 @@ def action_timeout(component: Component, metadata: str, action: str, default: fl
 
 
 def with_agent_timeouts(component: Component, metadata: str, *, promoted: bool = False) -> Component:
-    """Return the component with the agent's timeouts and interval wherever amf.conf leaves them at 0.
+    """Return the component with the agent's suggested timeouts and interval in place of any that are 0.
 
-    Nodes may have different versions of an agent, so these values are not part of the configuration digest.
+    A value is 0 if amf.conf does not set it. The suggested values are not part of the configuration digest,
+    because nodes might have different versions of an agent.
     """
     actions = parse_actions(metadata)
 
@@ -103,8 +104,8 @@ def build_command(
 def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
     """Return a command that runs the notify action with these variables, and then the stop action.
 
-    Both actions run in one command, so that a process which the notify action starts survives until the stop
-    action ends it.
+    The guard can kill the processes that a command leaves behind. Both actions therefore run in one command,
+    so that a process started by the notify action survives until the stop action ends it.
     """
     program, action = stop.argv[-2:]
     script = f'{META}name=notify "$0" notify; exec "$0" "$1"'

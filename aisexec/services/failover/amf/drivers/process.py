@@ -48,7 +48,10 @@ class ProcessDriver:
         return problem or (yield from self._await_first_check(component))
 
     def take_over(self, component: Component) -> Steps:
-        """Tell the guard how to stop a component that already runs, in case its start fails early."""
+        """Give the guard the stop command of a component that might already be running.
+
+        The guard can then stop the component even if the start that follows fails early.
+        """
         return self._run(component, NO_OPERATION, component.times.instantiate)
 
     def readopt(self, component: Component) -> Steps:
@@ -71,7 +74,10 @@ class ProcessDriver:
         return (yield from self._stop_by_guard(component, component.times))
 
     def stop_command(self, component: Component) -> Command:
-        """Return the command that stops whatever is left of a component that has a `command_timeout`."""
+        """Return the component's cleanup command, or its terminate command if it has no cleanup command.
+
+        Call this only for a component that has one of them, as a non-zero `command_timeout` shows.
+        """
         return self._command(component, component.cleanup or component.terminate)
 
     def check_command(self, component: Component, check: Check) -> Command:
@@ -121,7 +127,10 @@ class ProcessDriver:
         return (yield from self._run(component, component.instantiate, timeout, keeps=True))
 
     def _await_start(self, component: Component, number: int) -> Steps:
-        """Wait for a start request's result. On success, save `number` to match the guard's exit report."""
+        """Wait for the result of a start request.
+
+        On success, remember `number`, because the guard will report the component's exit under that number.
+        """
         if not (problem := (yield).problem):
             self._env.exit_requests[component.name] = number
         return problem
@@ -199,7 +208,7 @@ class ProcessDriver:
 def declared_timeout(component: Component) -> dict[str, str]:
     """Return the environment variable that tells the guard the timeout of the component's stop command.
 
-    The other nodes wait for the same time before they take over.
+    If this node is lost, the other nodes allow the same time for the stop before they take over.
     """
     return {DECLARED_TIMEOUT: str(round(command_timeout(component) * 1000))}
 

@@ -1,12 +1,12 @@
 """The driver for programs, which run in the foreground.
 
-A program with a stop command may be only a client of the real workload, as `docker run` is. Killing such a
-program does not prove that the workload has stopped. The guard therefore keeps the stop command for as long
-as the workload may run.
+A program with a stop command might be merely a client of the real workload, as `docker run` is. Killing such
+a program does not prove that the workload has stopped. The guard therefore keeps the stop command for as long
+as the workload might be running.
 
-Many stop commands fail when there is nothing to stop, for example after the program has crashed. To detect
-that, the driver runs the stop command before each start. If the command succeeds twice in a row there, a
-later non-zero exit status counts as a failed stop. Otherwise only a timeout does.
+Many stop commands fail when there is nothing to stop, for example after the program has crashed. To find out
+whether a command behaves like that, the driver runs it up to twice before each start. If both runs succeed, a
+later non-zero exit status counts as a failed stop. Otherwise only a timeout counts as one.
 """
 
 from __future__ import annotations
@@ -69,7 +69,10 @@ class ProgramDriver(ProcessDriver):
         return (yield from self._record(component, (STOPPER, *command.argv), variables))
 
     def readopt(self, component: Component) -> Steps:
-        """Give the guard the stop command, if a daemon of release 1.4.0 may have started the program."""
+        """Give the guard the stop command if a daemon of release 1.4.0 might have started the program.
+
+        That release did not give the guard a program's terminate command.
+        """
         if component.terminate and self._env.host.programs.guard_release() in ("", RELEASE_WITHOUT_HANDOVER):
             yield from self.take_over(component)
 

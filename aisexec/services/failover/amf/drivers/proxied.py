@@ -37,7 +37,7 @@ class ProxiedDriver(ProcessDriver):
     def start(self, component: Component) -> Steps:
         """Ask the proxy to instantiate the component.
 
-        An on-demand component starts only with its assignment.
+        Do nothing for an on-demand component: the proxy starts that when it gets an active assignment.
         """
         if component.on_demand:
             return ""

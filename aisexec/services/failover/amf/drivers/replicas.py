@@ -50,7 +50,10 @@ def clone_variables(group: Group, unit: Unit, component: Component) -> dict[str,
 
 
 def action_variables(table: Table, unit: Unit, component: Component, action: str) -> dict[str, str]:
-    """Return the notify variables for an agent's own action. They are empty if it gets no notifications."""
+    """Return the notify variables for an action other than notify, such as start or promote.
+
+    The result is empty if the agent gets no notifications.
+    """
     if not (component.wants_notifications and is_clone(table.cluster.groups[unit.group], component)):
         return {}
     return _variables(component, _lists(table, unit, component, action, unit.node))

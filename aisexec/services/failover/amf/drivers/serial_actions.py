@@ -1,7 +1,7 @@
 """Runs the actions of each OCF resource one at a time, as Pacemaker does and as agents assume.
 
-Steps, periodic monitors, notifications and the search for strays request actions independently. All of them
-reach the guard through this class, so none has to know about the others.
+A unit's steps, periodic monitors, notifications and the search for strays all request actions independently.
+Every request reaches the guard through `SerialActions`, so these callers need not coordinate.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.limits import AGENT_ACTIONS_MAX
 
 _FOR_RUNNING_RESOURCES: Final = ("monitor", "notify")
-"""The actions that are skipped if the resource stops while they wait."""
+"""The actions that are dropped from a resource's queue when the resource has stopped."""
 
 
 class _Request(NamedTuple):
@@ -26,7 +26,7 @@ class _Request(NamedTuple):
 
 
 class SerialActions:
-    """Implements `Programs`. It holds back an agent's action until the previous one has finished."""
+    """A wrapper around `Programs` that delays an agent's action until the previous one has finished."""
 
     def __init__(self, programs: Programs, dispatch: Callable[[Any], None]) -> None:
         self._programs = programs

@@ -25,7 +25,7 @@ class Checks:
         self._failures: Counter[str] = Counter()
         """The number of consecutive failed checks of each component."""
         self.problems: dict[str, str] = {}
-        """The latest problem of each component whose check has failed, but not yet `fall` times in a row."""
+        """The latest problem of each component whose check has failed fewer than `fall` times in a row."""
         self._watched: set[str] = set()
         """The components that need no polling, because systemd notifies the guard when they exit."""
 
@@ -71,7 +71,10 @@ class Checks:
         self.schedule(new)
 
     def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
-        """Stop polling a component once the guard watches it through systemd. Poll again if that fails."""
+        """Stop polling a component once the guard watches it through systemd.
+
+        If the guard reports a problem with the watch, resume polling.
+        """
         for component in components:
             if self._env.exit_requests.get(component.name) == event.number:
                 self.pause(component)

@@ -45,9 +45,9 @@ class Located(NamedTuple):
 
 
 class LocalUnits:
-    """Owns a runner for each unit that may run on this node.
+    """Owns a runner for each unit that can run on this node.
 
-    Calls `on_changed` whenever something may have stopped, so that the node can report that it is idle.
+    Calls `on_changed` whenever something might have stopped, so that the node can report that it is idle.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class LocalUnits:
         self._reported_stopped: set[int] = set()
         """The instances for which `OrphansStopped` has been sent."""
         self._owes_failures = False
-        """True if a `UnitFailed` message has been deferred, because part of the unit may still run."""
+        """True if a `UnitFailed` message is deferred, because part of the unit might still be running."""
         self.restarts = 0
         self.commands_failed = 0
         self.load(table)
@@ -91,7 +91,8 @@ class LocalUnits:
         numbers = match_units(host.table.cluster.units, cluster.units, by_nodeid=table.all_have_ledger)
         before = {numbers.get(number, ~number): runner for number, runner in self.runners.items()}
         held_back = set(self.neighbours.new)
-        # Removed units keep the old table, because their numbers are valid only there. They send no reports.
+        # Removed units get a copy of the host that keeps the old table, because their unit numbers are valid
+        # only in that table. The copy discards their reports.
         detached = replace(host, mode=Mode.STOP, send=lambda message: None)
         host.table, self.runners, self.neighbours.units = table, {}, {}
         self.components = {one.name: Located(unit, one) for unit in cluster.units for one in unit.components}
@@ -118,7 +119,8 @@ class LocalUnits:
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str]) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
 
-        The components keep these names when the node is renamed, so that they need no restart.
+        A component's name includes the name of its node. When the node is renamed, the components keep the
+        names in `names`, so that they need no restart.
         """
         local = with_names(unit, names)
         runner.reconfigure(local)
@@ -129,18 +131,22 @@ class LocalUnits:
 
     @property
     def is_known(self) -> bool:
-        """True if the guard has reported what runs here, or if there are no units and no earlier guard."""
+        """True if this daemon knows what runs on the node.
+
+        That normally needs the guard's report. No report is needed if amf.conf has no units and no guard of
+        an earlier daemon can have kept anything running.
+        """
         host = self.host
         return self._is_guard_ready() or not (
             host.table.cluster.units or host.context.machine.has_earlier_guard
         )
 
     def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
-        """Return True if nothing runs, or may run, on this node outside the units that `is_named` accepts.
+        """Return True if everything that might be running here belongs to a unit that `is_named` accepts.
 
-        Every message that tells the cluster that something has stopped on this node depends on this test. The
-        result is False while a component runs that amf.conf no longer has, because no message can refer to
-        such a component. A stray, or a component that is still being probed, counts as part of its unit.
+        The node must pass this test before it tells the cluster that something has stopped. The result is
+        False while a component that was removed from amf.conf is still running, because no message can refer
+        to such a component. A stray, or a component that is still being probed, counts as part of its unit.
         """
         if not self.is_known or self.is_stopping_removed:
             return False
@@ -166,7 +172,7 @@ class LocalUnits:
 
     @property
     def _has_removed_strays(self) -> bool:
-        """True while a stray may run whose component a reload has removed from this node's units."""
+        """True while a stray might be running and a reload has removed its component from this node."""
         if not self.strays.may_exist:
             return False
         units = self.neighbours.units.values()
@@ -187,10 +193,10 @@ class LocalUnits:
 
     @property
     def stop_timeout(self) -> float:
-        """The seconds that a clean stop of all local units may take, or 0 if a stop has already failed.
+        """The time limit in seconds for a clean stop of all local units, or 0 if a stop has already failed.
 
-        A unit with `after` stops before the units that it depends on, so its timeout is added. All other
-        units stop in parallel.
+        A unit with `after` must stop before the units that it depends on, so the timeouts of such units are
+        summed. All other units stop in parallel, so only the longest of their timeouts is added.
         """
         units = [runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.is_busy]
         if any(unit.has_failed_stop for unit in units):
@@ -296,11 +302,13 @@ class LocalUnits:
                 orphaned.add(without_node(one.component).partition(",")[2])
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
-        if self._orphans:  # A unit that is not running yet may be a renamed orphan, so it must wait.
+        if self._orphans:
+            # An orphan might be a configured unit that still runs under its old name. The units that the
+            # guard did not list must therefore not start yet.
             units = self.neighbours.units.items()
             self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
-            # An orphan may have been removed from a unit that still exists. That unit also waits, so that it
-            # does not report that it has stopped while the orphan still runs.
+            # An orphan might have been removed from a unit that still exists. Hold that unit back too, so
+            # that it is not reported as stopped while the orphan is still running.
             names_here = (unit.config.name for _, unit in units)
             self.neighbours.new |= {name for name in names_here if name.partition(",")[2] in orphaned}
 
@@ -351,9 +359,10 @@ class LocalUnits:
             runner.on_claim_delivered()
 
     def on_notify_agents(self, message: NotifyAgents) -> None:
-        """Run the notify action of the service's agent on this node, if it runs here.
+        """If this node runs a copy of the service, run the notify action of that copy's OCF agent.
 
-        Then acknowledge the message.
+        If the sender waits for an acknowledgement, send one when the action ends, or at once if there is no
+        action to run.
         """
 
         def acknowledge(result: object = None) -> None:
@@ -390,7 +399,7 @@ class LocalUnits:
         self._send(message)
 
     def _may_have_remains(self, unit: LocalUnit) -> bool:
-        """Return True if a stray of the unit, or a component that a reload took from it, may still run."""
+        """Return True if a stray of the unit, or a component removed from it, might still be running."""
         return unit.has_stuck_stray or (unit.config.name in self.neighbours.new and not self.runs_only())
 
     def _on_availability(self, unit: LocalUnit) -> None:
@@ -421,11 +430,15 @@ class LocalUnits:
                 self._send(OrphansStopped(instance))
 
     def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
-        """Return True if the unit cannot be active for the instance without the table showing it.
+        """Return True if the unit does not prevent this node from sending `OrphansStopped` for the instance.
 
-        A unit can be active without an assignment if a reload has renamed the node, or has given a re-adopted
-        unit or a stray back to the node. The result is also False for a unit that runs with an old
-        configuration, because the reload may have moved one of its components into the instance.
+        That message lets other nodes take the instance over, so the result is False in two cases:
+
+        * The unit runs with an old configuration. The reload might have moved one of its components into the
+          instance.
+
+        * The unit might be active for the instance without an ACTIVE assignment. That can happen if a reload
+          has renamed the node, or has put a unit back on this node that was re-adopted or has a stray.
         """
         if unit.runs_outdated:
             return False

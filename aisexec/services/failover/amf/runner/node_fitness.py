@@ -31,7 +31,7 @@ class NodeFitness:
         self._may_report = may_report
         self._probes: dict[NodeCheck, Probe] = {}
         self._checks: dict[int, list[NodeCheck]] = {}
-        """The checks of each local unit, including those of its addresses' links."""
+        """The node checks of each local unit, including a link check for each of its virtual IP addresses."""
         self._users: dict[NodeCheck, list[int]] = {}
         """The local units that depend on each check."""
         self._missing = MissingUnits(host, self.report_all)
@@ -76,7 +76,7 @@ class NodeFitness:
         return {one.systemd_unit for unit in units for one in unit.components} - {""}
 
     def on_guard_ready(self) -> None:
-        """Start all probes. At this point the guard is running no requests of this daemon."""
+        """Start all probes, or restart them, because the guard has none of this daemon's earlier requests."""
         self._is_guard_ready = True
         for probe in self._probes.values():
             probe.start()
@@ -130,9 +130,9 @@ class NodeFitness:
     def _fitness(self, unit: Unit) -> Fitness:
         local = self._neighbours.units[unit.number]
         for one in unit.components:
-            # A systemd unit keeps running after its file has been removed, so a missing file counts only if
-            # the systemd unit does not run. `running` also includes a component that is starting or stopping.
-            # Such a component may never have run, so it does not count as running here.
+            # A systemd unit keeps running after its file has been removed, so a missing file matters only if
+            # the systemd unit is not running. `is_complete` is not enough to decide that, because it also
+            # counts a component that is starting or stopping (`subject`), which might never have run.
             runs = local.is_complete and (local.subject is None or local.subject.name != one.name)
             if not runs and (state := self._missing.states.get(one.systemd_unit)):
                 return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")

@@ -42,7 +42,7 @@ class Probe:
 
     @property
     def is_settled(self) -> bool:
-        """True if the latest result is recent enough and agrees with the verdict."""
+        """True if the latest result agrees with the verdict, and no result of `check_again` is pending."""
         return self.problem is not None and not self._streak and not self._is_due
 
     def start(self) -> None:
@@ -55,7 +55,8 @@ class Probe:
         self._watch, self._link_problem = host.dispatcher.register(self._on_link), ""
         host.programs.watch_link(self._watch, check.address, check.link)
         if self.problem != "" or self._streak:
-            # The guard reports nothing about a link that works, so a timer has to count the good results.
+            # The guard sends no event for a link that works. A timer must therefore produce the successful
+            # results that the verdict needs to become "passed".
             self._request = host.dispatcher.call_later(self._run, check.period)
 
     def stop(self) -> None:
@@ -95,9 +96,9 @@ class Probe:
 
     def _count(self, problem: str) -> None:
         check, self._is_due = self._check, False
-        # `fall` exists to protect a running service from a spurious failure. If no service that uses the
-        # check runs here, a failed first result or a dead link counts at once, so that no service starts here
-        # in the meantime.
+        # `fall` protects a running service from a spurious failure. If no service that uses the check runs
+        # here, a failed first result or a dead link sets the verdict at once. Otherwise a service could start
+        # here while the failures are still being counted.
         is_first = self.problem is None
         is_urgent = (is_first or not check.argv) and not self._is_serving() if problem else is_first
         self._streak = 0 if bool(problem) == bool(self.problem) else self._streak + 1

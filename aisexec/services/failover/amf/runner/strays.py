@@ -2,11 +2,11 @@
 
 A node looks for strays once, when its guard starts with nothing running. The node stops all strays before it
 reports itself idle. A stray that cannot be stopped is reported as active on this node, and the guard
-remembers it for the next daemon.
+remembers it in case the daemon restarts.
 
-A component that is neither an OCF resource nor a systemd unit cannot be probed, because its check may reach
-the copy on another node. If it has a stop command, that command is run unconditionally. The command may fail
-merely because there is nothing to stop, so only a timeout counts as a failed stop.
+Only OCF resources and systemd units can be probed. The check of any other component might get its answer from
+the copy on another node. If such a component has a stop command, that command is run unconditionally. The
+command might fail merely because there is nothing to stop, so only a timeout counts as a failed stop.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ STRAY_KEY: Final = "stray"
 """The key under which the guard remembers a stray that could not be stopped."""
 
 UNITS_PER_QUERY: Final = 50
-"""The most systemd units per query. It is limited because the guard truncates a command's output."""
+"""The maximum number of systemd units in one query, because the guard truncates long output."""
 
 
 class StrayState(Enum):
@@ -91,7 +91,7 @@ class Strays:
         return not self._open_queries and len(self.stuck) == len(self._strays)
 
     def search(self, components: Iterable[tuple[Component, AgentDriver]]) -> None:
-        """Probe the OCF resources and systemd units among these components, and run the stop commands."""
+        """Probe each OCF resource and systemd unit, and run the stop command of each other component."""
         units = []
         for component, agent in components:
             if component.kind is Kind.AGENT:

@@ -36,7 +36,7 @@ def failure_of(unit: LocalUnit) -> str:
 
 
 def interruption_of(unit: LocalUnit) -> str:
-    """Return which component of an active unit does not run, for whatever cause, or "" if all of them run."""
+    """Describe the first component of an active unit that is not doing its work, or return "" if all are."""
     served = {"", *_served(unit)}
     for component in unit.components:
         if component.instance not in served or not unit.controls(component):

@@ -126,7 +126,8 @@ class UnitRunner:
         if unit.is_available and unit.is_winding_down:
             steps.withdraw()
         if unit.running and unit.is_held_up and unit.has_stopping_dependents:
-            # Dependents stop first, so that a chain of dependencies stops in the reverse of its start order.
+            # This unit must stop because a unit that it depends on is unavailable. Wait for its own
+            # dependents, so that a chain of dependencies stops in the reverse of its start order.
             return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         return self._next_stop(follows_table=follows_table) or self._next_start(follows_table=follows_table)
 
@@ -263,14 +264,18 @@ class UnitRunner:
         elif isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
-                # The unit had no assignment, so the table recorded no fault. The retry delay is applied
-                # locally.
+                # The table records a fault only for a unit that had an assignment, and this one had none.
+                # Nothing in the table bars the unit, so delay its next start here instead.
                 unit.start_delay = unit.retry_delay
             self._schedule_retry()
             self.reconcile()
 
     def on_claim_delivered(self) -> None:
-        """Report the unit's presence again, after this node's `NodeRunning` message has reset it."""
+        """Handle the delivery of this node's `NodeRunning` message.
+
+        That message resets the unit's presence state in the table, so a running SA-aware unit reports its
+        presence again.
+        """
         unit = self.unit
         unit.is_unproven = unit.lacks_proof
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:

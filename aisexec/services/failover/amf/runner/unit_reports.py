@@ -71,9 +71,9 @@ class UnitReporter:
             self._presence = None
 
     def report_trouble(self) -> None:
-        """Send a `TroubleReport` if the table is out of date.
+        """Send a `TroubleReport` if the unit's current problem differs from the one in the table.
 
-        A new problem must first last for TROUBLE_DELAY.
+        A new problem is reported only after it has lasted for TROUBLE_DELAY.
         """
         host, config = self._env.host, self._unit.config
         report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
@@ -134,9 +134,10 @@ class UnitReporter:
             self.confirm_assignments(only_stops=unit.is_held_up)
 
     def confirm_assignments(self, *, only_stops: bool) -> None:
-        """Confirm pending assignments. With `only_stops`, confirm only those whose work has stopped.
+        """Send `AssignmentDone` for each assignment that the unit has not confirmed yet.
 
-        Stops are confirmed as early as possible, because other nodes wait for them.
+        With `only_stops`, confirm an assignment only if it tells the unit to give up an instance and the work
+        for that instance has stopped. Such stops are confirmed early, because other nodes wait for them.
         """
         unit = self._unit
         for instance, one in unit.assignments.items():

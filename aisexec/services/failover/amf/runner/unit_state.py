@@ -26,7 +26,7 @@ from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import HaState
 
 _STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
-"""The roles in which a component with the `standby` option keeps running once it has started."""
+"""The roles in which a component with the `standby` option, once started, keeps running."""
 
 _OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
 """The kinds of component that an operator can restart by hand during maintenance."""
@@ -54,7 +54,7 @@ class Neighbours:
     new: set[str] = field(default_factory=set)
     """The names of the units that a reload has added and that must not start yet."""
     unstoppable: set[str] = field(default_factory=set)
-    """The components whose stop has failed, and for which the node is to be fenced."""
+    """The components whose failed stop is a reason to fence this node."""
 
 
 class LocalUnit:
@@ -68,11 +68,13 @@ class LocalUnit:
         self.running: set[str] = set()
         """The names of the components that run or may run."""
         self.held: set[str] = set()
-        """The names of the components that may be restarted without a term, whether or not they run now.
+        """The names of the components that this node holds, whether or not they are running now.
+
+        The unit is allowed to restart them even without a ledger term, that is, in mode HOLD. The node's
+        reports count them as running, so no other node starts them during such a restart.
 
         Invariant: they were started during a term, and since then this node has neither released them nor
-        lost its lease. The node's reports count them as running, so no other node starts them during a
-        restart.
+        lost its lease.
         """
         self.removed_with: list[LocalUnit] | None = None
         """If a reload has removed this unit, all the units that the same reload removed. Otherwise None."""
@@ -105,7 +107,7 @@ class LocalUnit:
         self.has_failed_stop = False
         """True while the stop of `subject` is being retried."""
         self.outdated: set[str] = set()
-        """The components that were started before a daemon restart and whose configuration has changed."""
+        """The components that an earlier daemon started with a configuration that has since changed."""
         self.outdated_primary = ""
         """The outdated component that is promoted, if any.
 
@@ -116,24 +118,24 @@ class LocalUnit:
         self.failure = ""
         """The reason for the unit's failure. It is cleared when the `UnitFailed` message is delivered."""
         self.stopping_for = ""
-        """The reason for the failure while the failed unit is being stopped.
+        """The reason why the unit has failed. It is set only while the unit's components are being stopped.
 
-        Afterwards it moves to `failure`.
+        Once they have stopped, the reason is stored in `failure` instead.
         """
         self.auto_repair = False
         """True if the latest failure leaves the unit eligible for assignments."""
         self.start_delay = 0.0
         """Seconds to wait before the next start, because of a failure."""
         self.failed_starts: dict[str, int] = {}
-        """The number of failed start attempts of each component that is going to be tried again."""
+        """The number of failed starts so far, for each component whose start will be retried."""
         self.is_unproven = False
-        """True if the unit was reported as active only because it might be active.
+        """True if `NodeRunning` listed the unit as active merely as a precaution.
 
-        The unit has a stray that could not be stopped, or an SA-aware process whose role is unknown because
-        an earlier daemon started it.
+        That happens if the unit has a stray that could not be stopped, or an SA-aware process whose role is
+        unknown because an earlier daemon started it.
         """
         self.takes_over_stray = False
-        """True while the component that is being started was a stray, and so may be active already."""
+        """True while the unit is starting a component that was a stray, and that might be active already."""
         self.is_available = False
         """True if units that depend on this one may run. It stays True while a single component restarts."""
 
@@ -154,7 +156,7 @@ class LocalUnit:
             self.env.faults.setdefault(component.name, Fault(component, reason, Recovery(recovery), recheck))
 
     def take_over_checks(self) -> None:
-        """Switch to the configured components without stopping any, if only their checks have changed."""
+        """If a reload has changed only the components' checks, apply the change without stopping them."""
         old, new, faults = self.components, self.config.components, self.env.faults
         if [one.setup for one in old] != [one.setup for one in new]:
             return
@@ -196,10 +198,10 @@ class LocalUnit:
 
     @property
     def mode(self) -> Mode:
-        """What this unit may do now. This is the node's mode, with two exceptions.
+        """What this unit is allowed to do now. This is the node's mode, with two exceptions.
 
-        It is STOP while the unit's failure is being reported, and HOLD during maintenance or while a reload
-        holds the new unit back.
+        The mode is STOP while the unit's failure is being reported. It is HOLD during maintenance, and while
+        the unit has been added by a reload and must not start yet (`Neighbours.new`).
         """
         if self.env.host.mode is Mode.STOP or self.failure:
             return Mode.STOP
@@ -210,18 +212,20 @@ class LocalUnit:
     # What the unit holds.
 
     def hold(self, component: Component) -> None:
-        """Add a component to `held`, so that it may be restarted without a term.
+        """Add a component to `held`, which allows the unit to restart it without a ledger term.
 
-        Units with a replica and SA-aware units hold nothing. Their roles come from the table, so their
-        recovery needs a term.
+        Units with a replica and SA-aware units hold nothing. Their roles come from the table, so they can
+        recover only during a term.
         """
         if self.replica is None and not self.config.is_sa_aware:
             self.held.add(component.name)
 
     def update_held(self) -> None:
-        """Remove from `held` the components that the unit may be about to release, or cannot restart.
+        """Drop components from `held`. The runner calls this before each step.
 
-        The runner calls this before each step.
+        In mode RUN, a component is dropped when no assignment calls for it, and in mode STOP all are dropped.
+        In both cases the unit might be about to release the component. In mode HOLD, a stopped component is
+        dropped if the unit cannot restart it in place.
         """
         if not self.held:
             return
@@ -324,7 +328,10 @@ class LocalUnit:
 
     @property
     def _active_steps(self) -> list[Component]:
-        """The running or held components that only an active unit runs: neither `aware` nor `standby`."""
+        """The running or held components whose presence shows that the unit is active.
+
+        `aware` and `standby` components are left out, because they also run in a standby unit.
+        """
         present = (one for one in self.components if one.name in self.running or one.name in self.held)
         return [one for one in present if self.controls(one) and not (one.aware or one.standby)]
 
@@ -336,7 +343,7 @@ class LocalUnit:
 
     @property
     def serves_unlisted_instance(self) -> bool:
-        """True if a component runs for an instance for which the table does not show the unit as active."""
+        """True if a component serves an instance, but the table does not show the unit as active for it."""
         instances = self.env.host.table.cluster.instances
         listed = {instances[number].label for number, one in self.assignments.items() if one.may_be_active}
         return any(one.instance and one.instance not in listed for one in self._active_steps)
@@ -390,7 +397,9 @@ class LocalUnit:
         table, number = self.env.host.table, self.config.number
         for instance, one in self.assignments.items():
             if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
-                # An absent node may run the instance, because the assignment may come from an outdated table.
+                # `retained` lists the instances that this partition is allowed to run while nodes are absent.
+                # An absent node might be running any other instance, even if an outdated table assigns it
+                # here.
                 return True
             if one.done and one.may_be_active and table.conflicts(instance, number):
                 # Another unit may be active too, so this assignment came from an outdated table.
@@ -398,7 +407,8 @@ class LocalUnit:
             if one.done or not one.may_be_active:
                 continue
             if one.role is ACTIVE and self.is_unproven and table.retained is not None:
-                # This unit only might be active, which does not prove that the absent peer is not active.
+                # The unit was reported as active only as a precaution. Its assignment therefore does not rule
+                # out that an absent node is active.
                 return True
             if self.config.is_sa_aware:
                 if one.role is ACTIVE and table.conflicts(instance, number):
@@ -450,7 +460,7 @@ class LocalUnit:
 
     @property
     def has_stopping_dependents(self) -> bool:
-        """True if a local unit that runs `after` this one is stopping because a dependency is unavailable."""
+        """True if a local unit that runs `after` this one is stopping because it lacks a dependency."""
         return any(other.is_busy and other.is_held_up for other in self.dependents)
 
     @property
@@ -471,9 +481,9 @@ class LocalUnit:
 
     @property
     def waits_for_excluded(self) -> bool:
-        """True if the unit is about to become active beside a service that it must stay `apart` from.
+        """True if the unit must delay its activation, because a service it is `apart` from is active here.
 
-        The scheduler normally waits for that service to stop. But a table that was adopted in a merge may not
+        The scheduler normally waits for that service to stop. But after a merge, the adopted table might not
         show that the service runs on this node.
         """
         excluded = self.env.host.table.ties.excluded[self.config.group]
@@ -488,7 +498,7 @@ class LocalUnit:
 
     @property
     def lacks_dependency(self) -> bool:
-        """True if this unit runs `after` a local unit that is to be active but is not available yet."""
+        """True if this unit runs `after` a local unit that should be active but is not available yet."""
         needs = self.group.needs
         needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
         return bool(needs) and any(other._is_to_be_active and not other.is_available for other in needed)

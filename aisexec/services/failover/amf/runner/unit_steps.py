@@ -22,7 +22,7 @@ UNFENCED_POLL_INTERVAL: Final = 1.0
 """Seconds between tests of whether the node is unfenced, while a unit waits to retry its start."""
 
 PROMOTED_SUFFIX: Final = "+"
-"""The suffix that marks a component as promoted in the key that the guard stores for it."""
+"""The suffix that marks a promoted replica in its key, which the guard stores for a restarted daemon."""
 
 _NODE_RECOVERIES: Final = (
     Recovery.NODE_SWITCHOVER, Recovery.NODE_FAILOVER, Recovery.NODE_FAILFAST, Recovery.CLUSTER_RESET,
@@ -161,8 +161,8 @@ class UnitSteps:
             return
         unit.checks.pause(component)
         unit.agent.promoted = component.name
-        # The guard learns of the promotion before the agent runs. If the daemon restarts in between, the new
-        # daemon then does not report the replica as a standby.
+        # Tell the guard about the promotion before the agent runs. If the daemon restarts during the
+        # promotion, the new daemon learns of it from the guard, and does not report the replica as a standby.
         self._keep_across_restart(component)
         if problem := (yield from unit.agent.change_role(component, "promote")):
             unit.add_fault(component, f"failed to be promoted: {problem}")
@@ -280,8 +280,9 @@ class UnitSteps:
                 text = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
                 unit.has_failed_stop = True
-            # A failed stop normally gets the node fenced. Mounts are exempt because a mere shell can keep a
-            # file system busy, and proxied components because they may run on another machine.
+            # A failed stop normally gets the node fenced. Mounts are exempt, because even an open shell can
+            # keep a file system busy. Proxied components are exempt, because they might run on another
+            # machine.
             if component.kind not in (Kind.MOUNT, Kind.EXTERNAL):
                 unit.neighbours.unstoppable.add(component.name)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
