@@ -1,6 +1,30 @@
 """The Availability Management Framework (AMF): failover of the services in amf.conf.
 
-docs/internals/amf.md describes the design. Each layer imports only layers that are listed before it:
+docs/internals/amf.md describes the design. The comments use these terms:
+
+    component    one thing that can be started: a process, systemd unit, OCF resource, virtual IP or mount
+    unit         the components of one service on one node
+    group        the units that can take over from each other
+    instance     the work that a group does; a service usually has one group and one instance
+    assignment   the role (active, standby, quiesced) that a unit has been told to take for an instance
+    table        the replicated state of all services, which is the same on all participating members
+    coordinator  the participating member with the lowest id; it turns quorum and timeouts into messages
+    digest       a hash of amf.conf; a member "participates" if it has the agreed one, else is "mismatched"
+    guard        a separate process that runs the components, and stops them when the lease expires
+    lease        the time for which a node is allowed to run services after its last token rotation in a term
+    host         the object through which the local units reach the guard, the table and timers (`Host`)
+    mode         what the local units do: follow their assignments (RUN), keep what runs (HOLD), or STOP
+    step         one action of a unit, such as starting a component; a unit takes one step at a time
+    claim        what a partition is allowed to run (`Claim`), or a node's request to keep its running units
+    stray        a service that was started outside the cluster's control, at boot or by hand
+    orphan       a component or unit that might still run although it has been removed from amf.conf
+    fitness      how well a node can host a service, judged by node checks, links and installed systemd units
+    record       for a replicated service, the stored list of the replicas that have current data
+    stamp        the time of the last change to one administrative setting; the later stamp wins a merge
+
+For "term", "proof", "charter" and "released", see the list in aisexec/services/ledger/__init__.py.
+
+Each layer imports only layers that are listed before it:
 
     names, limits                        entity names and limits
     messages                             one type for each message between nodes

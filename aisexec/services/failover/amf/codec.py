@@ -222,7 +222,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
 
 
 def encode(message: AmfMessage, time: int, digest: int) -> bytes:
-    """Return the bytes of a message, stamped with the sender's clock and configuration digest."""
+    """Return the bytes of a message. Its header carries the sender's clock and configuration digest."""
     function, number, detail, unit, instance, payload = _ENCODERS[type(message)](message)
     header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(payload))
     return AMF_OP.pack(AmfOp(header, time, digest, number, detail, unit, instance)) + payload
@@ -398,7 +398,10 @@ def unpack_entries(packed: bytes) -> Iterator[SnapshotEntry]:
 
 
 def snapshot(table: Table) -> Iterator[SnapshotEntry]:
-    """Yield the table's contents as snapshot entries, in dictionary order. Default values are omitted."""
+    """Yield the table's contents as snapshot entries, omitting default values.
+
+    The entries keep the insertion order of the table's dictionaries.
+    """
     entry, kind = SnapshotEntry, EntryKind
     for setting, time in sorted(table.admin_stamps.recent.items()):
         flags = _MAINTENANCE_STAMP if setting.is_maintenance else _STATE_STAMP

@@ -122,9 +122,9 @@ class Amf(Service):
         super().__init__(context)
         send = self._send
         self._inputs = 1
-        """The number of running handlers.
+        """The number of event handlers in progress. `settle` does nothing until this is 0.
 
-        `settle` does nothing until this is 0. It is 1 until `start` has run.
+        The initial value of 1 holds `settle` back until `start` has run.
         """
         self._is_unsettled = False
         self._changed_units: set[int] = set()
@@ -269,8 +269,8 @@ class Amf(Service):
             self._supervisor.on_guard_resumed(event)
             self._fitness.on_guard_ready()
         elif isinstance(event, Clean):
-            # The fitness probes start first, because this node can get work as soon as the search for strays,
-            # which the next call begins, has ended.
+            # Start the fitness probes first. The next call begins the search for strays, and this node can be
+            # assigned work as soon as that search ends.
             self._fitness.on_guard_ready()
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
@@ -364,9 +364,10 @@ class Amf(Service):
         self.on_units_changed(changed)
 
     def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
-        """Pass a `NodeLeaving` message to the ledger although the sender or this node is mismatched.
+        """Handle `NodeIdle` or `NodeLeaving` when the sender or this node is mismatched.
 
-        The message refers to no entity by number, so it is valid under any amf.conf.
+        Only `NodeLeaving` has an effect, and is passed to the ledger. It refers to no entity by number, so it
+        is valid under any amf.conf.
         """
         if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
             self._ledger.leave(sender, Use.SERVICES)
@@ -454,9 +455,10 @@ class Amf(Service):
                     self._attributes.resend()
 
     def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
-        # A command is ignored outside a term. Otherwise a node that is being cut off could hold newer
-        # settings than the quorate partition, and those would win the merge. The exception is a ring with a
-        # member that has no quorum provider: that member applies every command, so all members must.
+        # A command is ignored outside a term. Otherwise a node that is being cut off could end up with newer
+        # settings than the quorate partition, and its settings would win the merge. The exception is a ring
+        # in which some member has no quorum provider. That member applies every command, so the others must
+        # do the same to keep the tables equal.
         counts = self._ledger.decision.accepts_commands or not self.table.all_have_ledger
         if sender == self.context.nodeid:
             self._commands.pending.on_delivered(command, applied=counts)
@@ -498,7 +500,8 @@ class Amf(Service):
     def _reload(self, cluster: Cluster, *, is_agreed: bool = False) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
 
-        Every node drops the messages in flight, which carry the old digest, so their senders repeat them.
+        Messages that are still in flight carry the old digest, so every node will drop them. Their senders
+        therefore have to send them again.
         """
         status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
         status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos or is_agreed)
@@ -527,8 +530,8 @@ class Amf(Service):
                 # The reload may have dropped this node's hello, for which the coordinator may be waiting.
                 supervisor.send_hello()
             self._attributes.resend()
-            # This message resumes scheduling, and its digest shows the other nodes which amf.conf this node
-            # has.
+            # The scheduler runs only when a message is delivered, so send an empty one. Its digest also shows
+            # the other nodes which amf.conf this node has.
             self._send(Continue())
 
     # Membership changes and synchronisation.
@@ -602,7 +605,7 @@ class Amf(Service):
         self._takeover.on_new_ring(lost if self._ledger.has_provider else set())
 
     def _merge(self, winner: Version[SnapshotEntry]) -> None:
-        """Adopt the winning table if this node had another, and repeat what that table may lack."""
+        """Adopt the winning table if it is not this node's own, and resend the reports that it might lack."""
         status, adopts = self.status, self.context.nodeid not in winner.members
         if status.participates and adopts:
             try:

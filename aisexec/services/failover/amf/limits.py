@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 GROUPS_PER_MESSAGE: Final = 8
-"""The most groups to schedule per delivered message. The limit keeps scheduling from delaying the token."""
+"""The maximum number of groups to schedule per delivered message, so that the token is not delayed."""
 
 HEALTH_UNITS_MAX: Final = 128
-"""The most units that one HEALTH request evaluates. The limit keeps a request from delaying the token."""
+"""The maximum number of units that one HEALTH request evaluates, so that the token is not delayed."""
 
 TROUBLE_DELAY: Final = 0.5
 """Seconds for which a unit's trouble must last before it is reported. Most recoveries are quicker."""
@@ -23,7 +23,7 @@ HISTORY_MAX: Final = 200
 """The number of events that the table's history keeps."""
 
 TEXT_MAX: Final = 200
-"""The most bytes of a reason or note in a message. Longer texts are truncated."""
+"""The maximum size in bytes of a reason or note in a message. Longer texts are truncated."""
 
 AMF_UNSENT_MAX: Final = 65_536
 """AMF's outbox is full when this many messages are waiting for room in the send queue."""
@@ -35,16 +35,16 @@ ATTRIBUTE_BYTES_MAX: Final = 4096
 """The maximum size in bytes of a request that sets a node attribute, including name and value."""
 
 ATTRIBUTES_MAX: Final = 10_000
-"""The most node attributes in the whole cluster."""
+"""The maximum number of node attributes in the whole cluster."""
 
 AGENT_ACTIONS_MAX: Final = 256
-"""The most actions that may wait for one OCF resource. Further notifications are skipped."""
+"""The maximum number of queued actions for one OCF resource. Further notify actions are skipped."""
 
 STEPS_AT_ONCE_MAX: Final = 100
-"""The most steps that a unit may take in a row before it must yield to the event loop."""
+"""The maximum number of steps that a unit takes in a row before it yields to the event loop."""
 
 HANDOVER_WAIT_MAX: Final = 30.0
-"""Seconds for which a service on a node that shuts down waits for its dependents on other nodes to stop."""
+"""During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop."""
 
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""

@@ -21,7 +21,7 @@ LOW_32_BITS: Final = 0xFFFFFFFF
 """The mask for ring numbers and timestamps that are sent in a 32-bit field."""
 
 AGENT_OPERATIONS: Final = ("start", "stop", "promote", "demote")
-"""The actions of a replica that are announced to the OCF agents of all replicas."""
+"""When one replica performs one of these actions, the OCF agents of all replicas are notified."""
 
 
 # Sent by the coordinator.
@@ -56,10 +56,10 @@ class ReleaseUnit(NamedTuple):
 
 
 class Keep(NamedTuple):
-    """These instances run on no absent node, so this partition may run them even under the claim `OWN`.
+    """Lists instances that run on no absent node, so that this partition is allowed to run them.
 
-    Each member reports the instances that it holds. The coordinator adds those that are known to have stopped
-    on all absent nodes.
+    The list matters under `Claim.OWN`, which forbids all other instances. Each member lists the instances
+    that it holds. The coordinator adds those that are known to have stopped on all absent nodes.
     """
 
     ring: int
@@ -79,9 +79,9 @@ class Hello(NamedTuple):
     ring: int
     """The low 32 bits of the ring's sequence number."""
     unsure: bool = False
-    """True if the sender may run services that the table does not show.
+    """True if the sender might be running services that the table does not show.
 
-    It sends another hello once it is sure.
+    The sender follows up with a second hello once the table shows them or they have stopped.
     """
     needs_lease: bool = False
     """True if services run on the sender, and would be stopped if the lease were not renewed soon."""
@@ -120,7 +120,10 @@ class RunningUnit(NamedTuple):
 
 
 class NodeRunning(NamedTuple):
-    """Exactly these units run on the sender, which asks to keep them and is ready for assignments."""
+    """The complete list of the units that run on the sender.
+
+    The sender asks to keep them running, and is ready for assignments.
+    """
 
     ring: int
     units: tuple[RunningUnit, ...]
@@ -142,7 +145,10 @@ class LeaseConfirmed(NamedTuple):
     ring: int
     nodeid: int
     admin_time: int
-    """The low 32 bits of `Table.admin_time`. A later administrative command voids the confirmation."""
+    """The low 32 bits of `Table.admin_time` when the message was sent.
+
+    Receivers ignore the message if an administrative command has changed that time since.
+    """
 
 
 class MismatchIdle(NamedTuple):
@@ -226,13 +232,13 @@ class ErrorCleared(NamedTuple):
 
 
 class FailbackDue(NamedTuple):
-    """The service may fail back to this unit, which has been preferable for the whole failback delay."""
+    """This unit has been the preferred one for the whole failback delay, so its service can move back."""
 
     unit: int
 
 
 class TroubleReport(NamedTuple):
-    """A unit has a problem that does not end its assignments, or no longer has it if `reason` is empty.
+    """A unit has a problem but keeps its assignments. An empty `reason` means that the problem is over.
 
     Only the health model and the status output read this report. It does not affect placement.
     """
@@ -240,7 +246,7 @@ class TroubleReport(NamedTuple):
     unit: int
     reason: str = ""
     has_failed: bool = False
-    """True if a component has failed or does not run, and False if the unit still does its work."""
+    """True if a component has failed or is not running. False if the unit works despite the problem."""
     is_unknown: bool = False
     """True if the sender's guard has not reported what runs. Release 1.4.0 ignores this flag."""
 
@@ -257,13 +263,14 @@ class RecordStatus(NamedTuple):
     is_certain: bool
     """True if no absent node can have a newer record than the members have."""
     remembers: bool
-    """False if the node's disk may have lost the record."""
+    """False if the node's disk might have lost the record."""
 
 
 class ReplicaReport(NamedTuple):
-    """The sender's `RecordStatus` for each group with one primary.
+    """The sender's `RecordStatus` for each group that allows only one primary.
 
-    A node sends this report after its `RestoreAttribute` messages, so receivers already have its records.
+    The records themselves travel in `RestoreAttribute` messages. A node sends those first, so receivers
+    already have its records when this report arrives.
     """
 
     ring: int
@@ -273,7 +280,7 @@ class ReplicaReport(NamedTuple):
 
 
 class Shortfall(IntEnum):
-    """The worst way in which a node is unfit for a service. Higher values are worse."""
+    """The most serious reason why a node is unfit for a service. Higher values are worse."""
 
     NONE = 0
     CHECK = 1
@@ -309,7 +316,10 @@ FIT: Final = Fitness()
 
 
 class FitnessReport(NamedTuple):
-    """The fitness of the sender for one of its units has changed, or has been checked again."""
+    """Reports how well the sender can host one of its units.
+
+    A node sends this when the result has changed, or when `Table.rechecking` has asked it to check again.
+    """
 
     unit: int
     fitness: Fitness
@@ -341,11 +351,11 @@ class SetAttribute(NamedTuple):
     persistent: bool
     value: str | None
     request: int
-    """The sender's number for the client request that is answered on delivery."""
+    """Identifies the client's request on the sender, which answers the client after delivery."""
 
 
 class RestoreAttribute(NamedTuple):
-    """A node resends an attribute written at `time`, which applies only if the table has no newer value."""
+    """A node resends an attribute that was written at `time`. A newer value in the table takes precedence."""
 
     nodeid: int
     name: str

@@ -77,7 +77,7 @@ def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
 
 
 def names_of_entities(cluster: Cluster) -> dict[EntityRef, str]:
-    """Return the name under which `find_entity` finds each entity: its DN, or the id of a node."""
+    """Map each entity to a full name that `find_entity` accepts: the DN, or for a node its id."""
     return {one: full for full, _, one in _all(cluster)}
 
 

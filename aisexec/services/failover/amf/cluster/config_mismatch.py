@@ -2,7 +2,7 @@
 
 The other nodes treat such a mismatched member as lost. The member stops its services and sends
 `MismatchIdle`, and the other nodes then take those services over. The member ignores the other nodes'
-messages, so it discards its table as if it had restarted.
+messages and so cannot keep its table up to date. It discards the table, as if it had restarted.
 """
 
 from __future__ import annotations

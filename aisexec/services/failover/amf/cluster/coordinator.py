@@ -1,7 +1,8 @@
 """The messages by which quorum and timers take effect: `Go`, `EnterPhase` and `ReleaseNode`.
 
-The table must change only on delivered messages, so the coordinator turns local observations into messages.
-Every node runs the handlers, and keeps the timers in case it becomes the coordinator.
+Only a delivered message is allowed to change the table, so the coordinator turns what it observes locally
+into messages. Every node handles these messages. Every node also runs the timers, in case it becomes the
+coordinator.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ class Coordinator:
         status, claim = self._status, self._takeover.claim
         if not (status.synchronised and status.is_coordinator) or self._ledger.decision.is_deciding:
             return
-        # Each member sends `Keep` before its hello, so `Go` waits for all hellos. Without a member's `Keep`,
-        # the scheduler would move the services that the member holds.
+        # Under `Claim.OWN`, the scheduler must know which services each member holds, or it would move them.
+        # Members report that with `Keep`, which they send before their hello. So `Go` waits for all hellos.
         needs_reports = claim is Claim.OWN and status.all_report and bool(status.table.cluster.units)
         is_early = self._handshake.is_waiting or (needs_reports and not self._handshake.has_all_hellos)
         if claim is not self._announced and not (claim and is_early):
@@ -119,12 +120,16 @@ class Coordinator:
         self.update()
 
     def _enter_due_phase(self) -> None:
-        """Send `EnterPhase` after the timeout, unless a node may run services that the table lacks."""
+        """Send `EnterPhase` if the startup timeout has expired and it is safe to advance.
+
+        It is not safe while some node might be running services that the table does not show.
+        """
         table, phase = self._status.table, self._due_phase
         if phase is None or phase <= table.phase:
             return
-        # The timeout does not replace a member's report. Nor does it prove that an absent node without a
-        # lease has stopped its services.
+        # Even after the timeout, wait until every member has reported what it runs. Also wait until the
+        # absent nodes that ran without a lease (in maintenance) are released, because their services do not
+        # stop by themselves.
         if table.phase is Phase.GATHERING and (table.unreported or self._handshake.is_waiting):
             return
         if all(map(self._takeover.is_released, table.absent_without_lease)):

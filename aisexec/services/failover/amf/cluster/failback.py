@@ -1,4 +1,7 @@
-"""Times the failback delay. The node that a service is to return to measures the delay on its own clock."""
+"""The timers for the failback delay.
+
+The delay is measured by the node to which the service will return, on that node's own clock.
+"""
 
 from __future__ import annotations
 

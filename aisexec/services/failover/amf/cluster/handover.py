@@ -32,9 +32,9 @@ class Handover:
         self._local = local
         self._on_overdue = on_overdue
         self._deadline: Alarm | None = None
-        """The timer for HANDOVER_WAIT_MAX.
+        """The timer for HANDOVER_WAIT_MAX, or None if no handover is in progress.
 
-        It stays set after it has fired, and is None outside a handover.
+        The timer is kept after it has fired, until the handover ends.
         """
 
     @property
@@ -43,10 +43,11 @@ class Handover:
         return self._deadline is not None
 
     def begin(self) -> None:
-        """Ask the cluster to move this node's services, if every member can apply that request."""
+        """Ask the cluster to move this node's services, provided that every member knows `NodeStopping`."""
         status, host = self._status, self._local.host
         if self._runs_proxied:
-            # Skip the handover, because only mode STOP terminates proxied components before their proxy.
+            # A proxied component must be stopped before its proxy. A handover does not ensure that order, so
+            # skip it and let mode STOP stop the units.
             return
         if status.all_report and host.mode is Mode.RUN and self._local.is_busy and self._can_proceed:
             self._deadline = host.context.call_later(HANDOVER_WAIT_MAX, self._on_overdue)

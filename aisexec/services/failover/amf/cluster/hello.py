@@ -1,12 +1,13 @@
 """The hello handshake, which delays new assignments until each member has checked the table.
 
-The table that wins a merge may be outdated. The nodes that had a newer table may have restarted their
-daemons, so that only their guards know what runs. Each member therefore sends `Hello` after synchronisation.
-The hello is "sure" if the table shows everything that may be active on the member. Otherwise it is "unsure",
-and the member sends a sure one after it has reported its services.
+The table that wins a merge might be outdated: the nodes with a newer table might have lost it in a daemon
+restart, while their guards kept the services running. Each member therefore sends `Hello` after
+synchronisation. The hello is "sure" if the table shows everything that might be active on the member.
+Otherwise it is "unsure", and the member sends a sure one after it has reported its services.
 
-The ledger cannot replace this wait, because it decides only about absent nodes. It does let the members renew
-their leases during the wait. The wait has no timeout, even for a member with a different amf.conf.
+The ledger cannot replace this wait, because its decisions cover absent nodes and not members. The members
+keep renewing their leases during the wait, as far as the ledger allows. The wait has no timeout, even for a
+member with a different amf.conf.
 """
 
 from __future__ import annotations
@@ -47,18 +48,19 @@ class Handshake:
         self._received.clear()
 
     def start(self, members: Set[int]) -> None:
-        """Begin waiting for a sure hello from each of these members.
+        """Begin waiting for a sure hello from each of `members`.
 
-        If the coordinator has not allowed work on this table with `Go`, the table may lack running services,
-        even if its nodes never had quorum. In that case this node waits for all members.
+        This node waits for all members of the ring instead if no `Go` has allowed work on the current table.
+        Such a table might lack running services, even if it comes from nodes that never had quorum.
         """
         status, table, ledger = self._status, self._status.table, self._ledger
         if status.participates and table.cluster.units:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             if not table.may_assign:
                 members = {*members, *(table.present & ledger.members), *table.mismatched}
-        # A node has the durable state service if and only if it has a quorum provider. A node without a
-        # provider runs services regardless of other partitions, so waiting for its hello would gain nothing.
+        # Wait only for members that have a quorum provider. They are exactly those that run the durable state
+        # service. A node without a provider runs services regardless of other partitions, so waiting for its
+        # hello would gain nothing.
         status.awaited = set(members & self._context.members_with(DURABLE))
         self._ring = status.ring_seq & LOW_32_BITS
         self.sent_unsure = False

@@ -1,7 +1,8 @@
 """This node's report of the services that it holds (rule REPORT in docs/internals/ledger.md).
 
-While an absent node may still run services, a partition may start only the services that its members report
-as held. The table cannot replace these reports, because the table that won a merge may be outdated.
+While an absent node might still be running services, a partition is restricted to the services that its
+members report as held. The table cannot replace these reports, because the table that won a merge might be
+outdated.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ class Holdings:
         self._reported: set[int] = set()
 
     def record(self) -> None:
-        """Record this node's active assignments before a new ring or `Go` changes what is permitted."""
+        """Remember the instances for which this node has an active assignment that the table permits.
+
+        This is called just before a new ring or a `Go` changes what the table permits.
+        """
         table, here, assigned = self._status.table, self._status.nodeid, set()
         for number in self._local.runners:
             if here not in table.hosts(table.cluster.units[number]):
@@ -52,8 +56,9 @@ class Holdings:
     def report(self, *, is_void: bool) -> None:
         """Send `Keep` for the held instances that have not been reported in this ring.
 
-        If `is_void` is set, an instance does not count as held merely because it runs: it may have failed to
-        stop when the lease expired.
+        Normally every running instance counts as held. `is_void` means that this node's assignments have
+        become invalid, for example because its lease has expired. An instance that still runs might then just
+        have failed to stop, so only the instances remembered by `record` are reported.
         """
         status, table = self._status, self._status.table
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
@@ -63,7 +68,7 @@ class Holdings:
             self._send(Keep(status.ring_seq, tuple(sorted(missing))))
 
     def _active(self) -> Iterator[int]:
-        """Yield the instances that the guard runs under its lease, including those of an earlier daemon."""
+        """Yield the instances that are active here under the guard's lease, whichever daemon started them."""
         for unit in self._local.neighbours.units.values():
             claim = unit.claim if unit.running and is_adoptable(unit.group) else None
             if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):

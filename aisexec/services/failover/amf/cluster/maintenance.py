@@ -1,8 +1,8 @@
 """The end of maintenance, and the persistence of administrative state.
 
-Services on a node in maintenance run without a lease, so no other node may take them over. After maintenance,
-that remains true until the node itself sends `LeaseConfirmed`. The reason is that the node may have been lost
-before the command that ended maintenance reached it.
+Services on a node in maintenance run without a lease, so other nodes must not take them over after a timeout.
+When a command ends maintenance, the node might be lost before the command reaches it. The other nodes
+therefore treat the node as "unleased" until it sends `LeaseConfirmed` itself.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ class Maintenance:
         """The latest confirmation that this node has sent, and its configuration digest at that time."""
         self._persisted: object = None
         self.is_stored_as_on = False
-        """True if the state file has this node in maintenance. A new or merged table may not show it yet."""
+        """True if the state file says that this node is in maintenance.
+
+        After a restart or a merge, the table might not say so yet.
+        """
 
     def read(self) -> bool:
         """Return True if this node is in maintenance once the state file is merged into the table."""
@@ -44,7 +47,7 @@ class Maintenance:
     def confirm_lease(self) -> None:
         """Send `LeaseConfirmed` if the table marks this node as unleased.
 
-        The guard must already enforce a lease.
+        The caller must ensure that the guard already enforces a lease.
         """
         table, nodeid = self._status.table, self._status.nodeid
         if nodeid in table.unleased & table.present and not table.is_in_maintenance(nodeid):
@@ -54,7 +57,10 @@ class Maintenance:
                 self._send(confirmation[0])
 
     def on_lease_confirmed(self, sender: int, message: LeaseConfirmed) -> None:
-        """Accept a node's own confirmation if neither the ring nor the administrative state has changed."""
+        """Mark the sender as bound by a lease again.
+
+        The message is ignored if the ring or the administrative state has changed since it was sent.
+        """
         if message == self._current_confirmation(sender) and sender in self._status.table.nodes:
             self._status.table.nodes[sender].unleased = False
 

@@ -1,4 +1,4 @@
-"""Decides whether services may continue when the lease has expired because the machine was paused.
+"""Decides whether services can continue after a pause of the machine has let the lease expire.
 
 Until that is decided, the guard keeps the services frozen, unless it has already stopped them. See "Pauses"
 in docs/internals/amf.md.
@@ -16,7 +16,10 @@ from aisexec.totem.types import LOG_NOTICE
 
 
 class PauseRecovery:
-    """Tries to renew the lease for up to one lease after a pause. Calls `on_failed` if services must stop."""
+    """Tries to renew the lease after a pause. The attempt lasts for at most one lease period.
+
+    Calls `on_failed` if the services must stop.
+    """
 
     def __init__(self, context: Context, ledger: Ledger, lease: Lease, on_failed: Callable[[], None]) -> None:
         self._context = context
@@ -24,7 +27,7 @@ class PauseRecovery:
         self._lease = lease
         self._on_failed = on_failed
         self._lineage = 0
-        """The ledger's lineage when the lease expired."""
+        """The ledger's `lineage` when the lease expired. It changes if this node might have missed a term."""
         self._deadline = 0.0
         self._timer: Alarm | None = None
 

@@ -1,9 +1,9 @@
 """Re-adoption of the services that the guard has kept running while the daemon restarted.
 
-If the other nodes still have these services in their table, this node need not report anything: to the other
-nodes it was only briefly partitioned. Otherwise this node claims the services with `NodeRunning`, and keeps
-those that are not active elsewhere. It does the same when a merge replaces its table with one that lacks the
-services.
+If the other nodes still have these services in their table, this node need not report anything: to them, the
+restart looked like a brief partition. Otherwise this node claims the services with `NodeRunning`, and keeps
+those that are not active elsewhere. It also claims its services when a merge replaces its table with one that
+lacks them.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ The wait is extended to the token timeout, or to half of `totem.lease`, if eithe
 
 
 class ReadoptionState(Enum):
-    """Whether services run on this node that the other nodes may not know of."""
+    """Whether this node runs services that might be unknown to the other nodes."""
 
     NONE = auto()
     PENDING = auto()
-    """Services run that the table may lack.
+    """Some local services might be missing from the table.
 
     They keep running while this node waits for the table to show them.
     """
     REFUSED = auto()
-    """Services run that this node cannot claim in this ring, so they have to stop."""
+    """This node cannot claim its running services in this ring, so they have to stop."""
 
 
 class Readoption:
@@ -81,7 +81,7 @@ class Readoption:
         return self._status.table.present <= self._hellos | {self._status.nodeid}
 
     def start(self) -> None:
-        """Note that services run here which the other nodes may not know of."""
+        """Note that this node runs services that might be unknown to the other nodes."""
         if self._state is ReadoptionState.NONE:
             self._state = ReadoptionState.PENDING
 
@@ -117,7 +117,8 @@ class Readoption:
             self._cancel_timeout()
             return running
         elif self._timeout is None:
-            # The wait needs a timeout, because all nodes drop a hello that is delivered after a reload.
+            # A hello might never arrive: if a reload happens while it is in flight, it carries the old digest
+            # and all nodes drop it. So the wait needs a timeout.
             seconds = max(HELLO_TIMEOUT_MIN, token_timeout(self._context), separate_lease(self._context) / 2)
             self._timeout = self._context.call_later(seconds, self._refuse)
         return None

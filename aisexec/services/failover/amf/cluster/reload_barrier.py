@@ -1,7 +1,8 @@
 """The barrier that keeps the units added by a reload from starting too early.
 
-The table does not show what runs under other versions of amf.conf, and a new unit may be an old one under a
-new name. So new units wait until every member has sent `ReloadApplied`.
+A new unit might be an old one under a new name, and the old one might still run on another node. The table
+would not show that, because it covers only the current amf.conf. So new units wait until every member has
+sent `ReloadApplied`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Keeps the records of current replicas, so that a stale one is never promoted (docs/internals/replicas.md).
+"""Records which replicas have current data, so that a stale replica is never promoted.
 
-Only the primary's node changes a record. Every node reports which version it has on disk, and whether it is
-certain that no newer version exists.
+Each service has one record, and only the node of its primary changes it. Every node reports which version of
+the record it has on disk, and whether it is certain that no newer version exists. See
+docs/internals/replicas.md.
 """
 
 from __future__ import annotations
@@ -58,13 +59,19 @@ class ReplicaKeeper:
         self._on_progress = on_progress
         stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         self._remembered = {key.name for key in stored}
-        """The attributes for which this node's disk has lost no version that the node has reported."""
+        """The names of the attributes (records) that this node's disk is known not to have lost.
+
+        A name is here if it was in the file at startup, or if this node has since been certain of the record.
+        """
         self._certain: dict[str, int] = {}
-        """For each service, the ledger's lineage when this node last knew that its record was the newest."""
+        """For each service, the ledger's `lineage` when this node last knew that its record was the newest.
+
+        That knowledge holds while the lineage is unchanged, because this node has then missed no term.
+        """
         self._on_disk: dict[str, int] = {}
         """The version of each service's record on this node's disk."""
         self._committed: dict[str, ReplicaRecord] = {}
-        """The latest record of each service that was seen on enough disks."""
+        """For each service, the latest record that has passed `_is_committed`."""
         self._proposed: dict[str, int] = {}
         """The version that this node has sent last for each service."""
         self._seen: dict[str, object] = {}
@@ -107,7 +114,11 @@ class ReplicaKeeper:
 
     @property
     def may_continue(self) -> bool:
-        """False while a local primary has lost a replica that a stored record may still list as current."""
+        """True if the attribute writes of OCF agents can be acknowledged.
+
+        False while a primary on this node has lost a replica that a record on some disk might still list as
+        current.
+        """
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
             if self._active_unit(group) is not None:
@@ -120,9 +131,9 @@ class ReplicaKeeper:
 
     @property
     def may_be_fenced(self) -> bool:
-        """True while the absent peer in a two-node cluster may fence this node and take over.
+        """True while the absent peer in a two-node cluster could fence this node and take over.
 
-        The peer would then decide by its own copy of the record.
+        The peer would then go by its own copy of the record, and would not see any change made here.
         """
         decision = self._ledger.decision
         return self._status.table.retained is not None and decision.requires_fence and not decision.is_sole
@@ -221,7 +232,7 @@ class ReplicaKeeper:
     def _has_started_replica(self, group: Group) -> bool:
         """Return True if the local replica is fully started.
 
-        `running` alone is also true during a start or stop.
+        `running` also lists a component during its start or stop, so the unit must be idle as well.
         """
         units = (self._local.runners[n].unit for n in group.units if n in self._local.runners)
         return any(one.replica and one.replica.name in one.running and one.subject is None for one in units)
@@ -231,7 +242,7 @@ class ReplicaKeeper:
         self.update()
 
     def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
-        """Return True if the record is on this node's disk, and on enough disks to reach any later quorum."""
+        """Return True if this node has stored the record, and so has some node of every possible quorum."""
         table, context = self._status.table, self._context
         statuses = table.record_statuses(group)
         stored = {nodeid for nodeid, one in statuses.items() if one.stored >= record.version}
@@ -287,7 +298,10 @@ class ReplicaKeeper:
         return advanced == record
 
     def _withdraw_records(self) -> None:
-        """Delete the records, because a member without a ledger promotes without updating them."""
+        """Delete the records while some member has no ledger.
+
+        Such a member promotes replicas without updating the records, which would make them wrong.
+        """
         table = self._status.table
         for group in self._groups:
             if self._ledger.decision.term is not None:
@@ -299,7 +313,10 @@ class ReplicaKeeper:
 
 
 def _followers(table: Table, group: Group) -> set[int]:
-    """Return the members that host the primary, or a running standby replica without a negative score."""
+    """Return the members that the record should list as current.
+
+    These are the primary's node, and each node with a running standby whose score is not negative.
+    """
     found = set()
     for number, one in table.assignments[group.instances[0]].items():
         unit = table.cluster.units[number]

@@ -18,15 +18,15 @@ from aisexec.services.ledger.decision import Claim
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
-"""The seconds added to the guard's lease while no other node may take over this node's services."""
+"""The seconds added to the guard's lease to make it endless while no other node can take over."""
 
 _MOMENT: Final = 0.001
 
 
 class ServiceLease:
-    """Renews the lease while this node has work, and passes its end to the guard.
+    """Renews the lease while this node has work, and tells the guard when the lease ends.
 
-    Calls `on_expired` if the lease has run out and other nodes may take over.
+    Calls `on_expired` if the lease has run out and other nodes are allowed to take over.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class ServiceLease:
         self.is_unlimited = False
         """True if the last lease that this daemon has given the guard has no end."""
         self._inherited_end: float | None = None
-        """The latest time at which the lease that an earlier daemon gave the guard is allowed to end."""
+        """The time at which this daemon cuts off the lease that an earlier daemon gave the guard."""
         self._inputs: object = None
         """The inputs of `_update_limit` at its last run, so that it runs again only when they change."""
         self.pause_recovery = PauseRecovery(self._context, takeover.ledger, self.lease, self._stop_services)
@@ -67,16 +67,19 @@ class ServiceLease:
 
     @property
     def _runs_services(self) -> bool:
-        """True if services may run here. The search for strays makes the node busy, but needs no lease."""
+        """True if services might be running here.
+
+        The search for strays also makes the node busy, but it needs no lease and so does not count.
+        """
         return self._local.is_busy and self._local.strays.is_search_finished
 
     @property
     def _keeps_inherited_work(self) -> bool:
-        """True if the lease may be renewed for services that an earlier daemon started.
+        """True if the lease is to be renewed for services that an earlier daemon started.
 
         The table must show those services, and the ledger must allow this node to hold them. The renewal
-        cannot wait for re-adoption to end, because that takes a `Go`, which another member may delay for
-        longer than a lease.
+        cannot wait until re-adoption has ended: re-adoption needs a `Go`, and another member can delay the
+        `Go` for longer than the lease lasts.
         """
         readoption, local = self._readoption, self._local
         if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
@@ -85,16 +88,16 @@ class ServiceLease:
 
     @property
     def _may_wait_after_pause(self) -> bool:
-        """True if the services may stay frozen after a pause while this node tries to renew its lease.
+        """True if the services are allowed to stay frozen after a pause while this node renews its lease.
 
-        A node with a watchdog never waits. The watchdog would reset it, and the other nodes may take over
+        A node with a watchdog never waits. The watchdog would reset it, and the other nodes can take over
         after the reset time without fencing it.
         """
         return self._local.is_busy and not (self._readoption.is_pending or self._takeover.has_watchdog)
 
     @property
     def has_lapsed(self) -> bool:
-        """True if other nodes may have taken over since the last renewal."""
+        """True if the lease has run out, so that other nodes might have taken over."""
         return self._takeover.may_be_replaced and self.lease.seconds <= 0
 
     def update(self) -> None:
@@ -124,9 +127,10 @@ class ServiceLease:
     def _limit_inherited_lease(self) -> None:
         """End the lease that an earlier daemon gave the guard, unless this daemon renews it in time.
 
-        That lease may be unlimited for a reason that no longer holds. The guard does not report when its
-        lease ends, so sending it any future time could extend the lease. This method therefore waits for the
-        deadline, and then sends the current time.
+        That lease might be unlimited for a reason that no longer holds. This daemon cannot simply send the
+        guard a deadline: the guard does not report when its lease ends, so the deadline might extend the
+        lease. This method therefore waits until the deadline, and then tells the guard that the lease ends
+        now.
         """
         context, ledger = self._context, self._takeover.ledger
         assert self._inherited_end is not None
@@ -138,8 +142,8 @@ class ServiceLease:
             context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
         else:
             context.machine.programs.lease(context.now)
-            # The guard reports no expiry if nothing runs, as between a component's stop and its restart. So
-            # the units are told directly.
+            # The guard reports the expiry only if something is running. Nothing might be, for example between
+            # a component's stop and its restart. So tell the units directly to stop restarting.
             self._local.give_up()
 
     def _update_limit(self) -> None:

@@ -46,7 +46,7 @@ _TRANSITIONS: Final[Mapping[tuple[Lifecycle, LifecycleEvent], Lifecycle]] = {
     (Lifecycle.LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
     (Lifecycle.STARTING_LEAVING, LifecycleEvent.LEAVE_DELIVERED): Lifecycle.LEFT,
 }
-"""Any other event leaves the state unchanged, such as a second stop request or a restart of the guard."""
+"""An event that is not listed, such as a second stop request or a guard restart, leaves the state as is."""
 
 
 @dataclass(slots=True)
@@ -62,9 +62,9 @@ class NodeStatus:
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
     all_report: bool = False
-    """True if every participating member sends `Keep`.
+    """True if every participating member reports the services that it holds with `Keep`.
 
-    Otherwise the table's assignments replace those reports.
+    Release 1.4.0 does not. With such a member, the table's assignments are used instead of the reports.
     """
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
@@ -96,7 +96,7 @@ class NodeStatus:
 
     @property
     def has_units(self) -> bool:
-        """True if amf.conf places a unit on this node, or lets components register on any node."""
+        """True if amf.conf has a unit on this node, or has components that can register on any node."""
         return self.nodeid in self.table.nodes or self.table.cluster.any_node
 
     @property

@@ -41,7 +41,7 @@ class StopTimes:
         self._of_nodes, self.is_read = {}, False
 
     def on_new_ring(self) -> None:
-        """Forget the earlier times of the nodes that have returned with this node's amf.conf."""
+        """Forget the pre-reload stop times of the nodes that have rejoined with the current amf.conf."""
         for nodeid in self._before_reload.keys() & self._status.table.present:
             del self._before_reload[nodeid]
             self._of_nodes.pop(nodeid, None)
@@ -80,15 +80,15 @@ class StopTimes:
     def of_node(self, nodeid: int) -> float:
         """Return the seconds that a node needs to stop all its services.
 
-        An agent's stop may be unable to succeed until another agent has stopped. The timeouts within a unit
-        are therefore added up, and so are the timeouts of units that are ordered by `after`.
+        One agent might be unable to stop until another has stopped. The timeouts within a unit are therefore
+        added up, and so are the timeouts of units that are ordered by `after`.
         """
         if nodeid not in self._of_nodes:
             self._of_nodes[nodeid] = max(sum(self.stages(nodeid)), self._before_reload.get(nodeid, 0.0))
         return self._of_nodes[nodeid]
 
     def stages(self, nodeid: int) -> tuple[float, float]:
-        """Return the seconds for a node's ordinary stops, and for those that the guard runs last."""
+        """Return the durations of a node's two stop stages: ordinary components, then storage and cleanup."""
         table = self._status.table
         return node_stop_stages(table.cluster, table.ties.needed, nodeid, self._timeout)
 

@@ -21,9 +21,10 @@ STORE_DELAY: Final = 1.0
 
 
 class _Entry(NamedTuple):
-    """A stored event.
+    """An event as it is stored in the file.
 
-    It uses names, which survive a change of amf.conf. `instance` is "" for a unit's event.
+    Instances and units are stored by name, because their numbers change with amf.conf. `instance` is "" if
+    the event concerns a whole unit.
     """
 
     time: int

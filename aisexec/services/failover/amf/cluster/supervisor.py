@@ -95,7 +95,8 @@ class Supervisor:
         """Recompute what the local units may do. Return True if they need to be re-evaluated."""
         status, host = self._status, self._local.host
         is_ready = status.is_ready and not self._must_report_idle
-        # Anything started while `NodeRunning` is in flight would be erased from the table on its delivery.
+        # Do not follow assignments while this node's report is in flight. `NodeRunning` replaces the table's
+        # list of what runs here, so its delivery would erase anything that was started after it was sent.
         may_follow = is_ready and status.synchronised and status.table.may_assign and not self._is_reporting
         may_follow &= self.service_lease.lease.valid
         if may_follow:
@@ -189,7 +190,11 @@ class Supervisor:
             self._takeover.wants_unleased = False
 
     def on_start(self) -> None:
-        """Read this node's maintenance from the state file, so that a restart does not change the charter."""
+        """Read from the state file whether this node is in maintenance.
+
+        The ledger's charter records which nodes run without a lease. If this node started with the default
+        instead, a mere daemon restart would change the charter.
+        """
         self._takeover.wants_unleased = self.maintenance.read()
 
     def _report_holdings(self) -> None:
@@ -203,7 +208,7 @@ class Supervisor:
         self._must_report_idle, self._idle_reason = True, reason
 
     def _on_readoption_refused(self) -> None:
-        # If the table does not count this node as ready, the mode becomes STOP and the units stop anyway.
+        # A node that is not ready in the table enters mode STOP by itself. A ready one has to be forced.
         if self._status.is_ready:
             self.void_assignments("services could not be re-adopted")
         self.recheck()
@@ -213,8 +218,9 @@ class Supervisor:
         self.holdings.forget()
         now = self._context.now
         if now < self._lease_expired_at + RENEWAL:
-            # Only a token rotation renews the lease, but a ring of one node delivers messages without the
-            # token. Without this delay, the node would get work and lose it again in a tight loop.
+            # The lease has expired twice in quick succession, so delay the `NodeIdle` report. A ring of one
+            # node delivers messages without the token, but only a token rotation renews the lease. Without
+            # the delay, the node would be assigned work and lose it again in a tight loop.
             self._report_delay = self._context.call_later(RENEWAL, self.recheck)
         self._lease_expired_at = now
         self.recheck()
@@ -248,7 +254,7 @@ class Supervisor:
         self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
-        """Handle a member's hello, which may be the last one that this node's claim was waiting for."""
+        """Record a member's hello. Re-adoption waits for all hellos before it sends `NodeRunning`."""
         self.readoption.on_hello(nodeid)
         self._handshake.on_hello(nodeid, hello)
 
@@ -286,8 +292,8 @@ class Supervisor:
     def _claim_running_units(self) -> None:
         local = self._local
         if local.strays.stuck and not self._status.is_leaving:
-            # A stray cannot be stopped, so this node cannot report that it is idle. It claims the stray
-            # instead.
+            # A stray has failed to stop, so this node cannot report that it is idle. Instead it reports the
+            # stray's unit as running, with `NodeRunning`.
             self._must_report_idle = False
             self.readoption.start()
             self.update_mode()
@@ -300,7 +306,8 @@ class Supervisor:
 
     def _report(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
         self._report_in_ring = message.ring
-        # The stored administrative locks must reach the table before this report lets the node get work.
+        # The report can make the node eligible for work, so the locks in its state file must reach the table
+        # first.
         self.maintenance.send_newer_admin_state()
         self._send(message)
 
@@ -316,13 +323,16 @@ class Supervisor:
             self._status.advance(LifecycleEvent.LEAVE_DELIVERED)
 
     def on_reload(self) -> None:
-        """Allow the report in flight to be repeated: it carries the old digest, so all nodes will drop it."""
+        """Allow this node's reports to be sent again.
+
+        Those in flight carry the digest of the old amf.conf, so all nodes will drop them.
+        """
         self._report_in_ring = None
         self.holdings.on_new_table()
         self._handover.end()
 
     def on_table_adopted(self) -> None:
-        """Start re-adopting the services that run here, which the table received in a merge may lack."""
+        """Start re-adopting the local services, because the table received in a merge might not show them."""
         status = self._status
         if status.has_units and not self._must_report_idle and self._local.is_busy:
             self.readoption.start()
@@ -388,8 +398,9 @@ class Supervisor:
         in_maintenance = self.maintenance.read()
         if restart_obstacle(self._local, takeover, in_maintenance=in_maintenance):
             return False
-        # Until all members are synchronised, `DaemonRestarting` may not be sent before the daemon exits. The
-        # other nodes would then fence this node.
+        # If a member is still synchronising, the daemon might exit before `DaemonRestarting` has been sent.
+        # The other nodes would then fence this node. A member's hello shows that it has finished
+        # synchronising.
         is_safe_from_fencing = (
             self.readoption.has_all_hellos or not takeover.ledger.fences.fencing.config.is_configured
         )

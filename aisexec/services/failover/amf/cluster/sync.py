@@ -47,7 +47,7 @@ class TableSync:
         self._origin = Origin(0, context.nodeid)
         self._has_diverged = False
         self._unconfirmed: set[int] = set()
-        """The members from which no message has arrived with the digest of this node's latest amf.conf."""
+        """The members that have not yet sent a message with the digest of this node's latest amf.conf."""
         self._delivered = 0
         """The number of messages delivered since synchronisation, whatever their digest."""
         self._reloads = 0
@@ -88,8 +88,9 @@ class TableSync:
             return
         origin = Origin(0, here)
         if self._origin.ring_seq:
-            # The origin includes the digest and the reloads, because nodes from the same ring hold different
-            # tables if they have reloaded differently.
+            # The exchange assumes that nodes with the same origin have the same table. Nodes from the same
+            # ring have different tables if they have reloaded differently, so the origin also includes the
+            # digest and the reloads.
             origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
         self._exchange = self._new_exchange(self._ring, origin)
 
@@ -116,10 +117,11 @@ class TableSync:
     def _candidates(
         self, versions: Sequence[Version[SnapshotEntry]], digests: Mapping[int, int]
     ) -> Sequence[Version[SnapshotEntry]]:
-        """Return the versions of the table that may win.
+        """Return the versions of the table that are eligible to win.
 
-        A table without services never beats one with services. That cannot undo an intended removal of all
-        services, because the definitions service has already applied such a removal on every member.
+        A table without services never beats one with services. This rule cannot bring back services that an
+        operator has removed on purpose: the definitions service synchronises first, so by now such a removal
+        has emptied the table on every member.
         """
         return [one for one in versions if digests[min(one.members)] != NOTHING.digest] or versions
 
@@ -150,9 +152,9 @@ class TableSync:
 
     @property
     def is_consistent(self) -> bool:
-        """True if all members are known to apply the same messages.
+        """True if all participating members are known to apply the same messages, under one amf.conf.
 
-        Otherwise two nodes could run one service.
+        Otherwise their tables could differ, and two nodes could run the same service.
         """
         return not (self._has_diverged or self._unconfirmed)
 

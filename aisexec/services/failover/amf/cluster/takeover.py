@@ -49,13 +49,19 @@ class Takeover:
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
         self._stages, self._digest = (0.0, 0.0), 0
-        """The maximum of `StopTimes.stages` over each amf.conf whose components may still run here."""
+        """This node's announced stop times (`StopTimes.stages`), and their digest.
+
+        While components of an earlier amf.conf might still run here, each stage keeps its longest time.
+        """
         self._awaits_outdated = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
         self._workload: Counter[int] = Counter()
         self._planned_for: object = None
         self._early: list[tuple[float, Group]] = []
-        """The groups that may start before the absent nodes are released, with start times, latest first."""
+        """Pairs of a start time and a group that can start before the absent nodes are released.
+
+        The list is sorted with the latest time first.
+        """
         self._timer: Alarm | None = None
 
     # What the ledger needs to know.
@@ -117,8 +123,9 @@ class Takeover:
     def _read_own_stop_times(self) -> None:
         """Compute this node's stop times, which must cover everything that runs here.
 
-        While a component of an earlier amf.conf still runs, the times are not lowered, and a changed digest
-        is announced as 0.
+        While a component of an earlier amf.conf still runs, the times are not lowered. If the digest has
+        changed, it is also announced as 0, which tells the other nodes not to rely on the times of individual
+        services.
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
@@ -140,13 +147,16 @@ class Takeover:
         """True if other nodes take over this node's services once its lease has expired."""
         if self._status.in_maintenance:
             return False
-        # A mismatched node is always replaced: its peer still sees it in the ring, and so takes over without
-        # waiting for proof that it is off.
+        # A mismatched node can always be replaced, even with `two_node`. It is still in the ring, so its peer
+        # takes over without waiting for proof that it is off.
         return self.ledger.decision.may_be_replaced(Use.SERVICES) or not self._status.participates
 
     @property
     def services_survive_daemon(self) -> bool:
-        """True if this node's services may run without a daemon, because no node takes over at once."""
+        """True if this node's services can keep running while its daemon is down.
+
+        They cannot if the other nodes would take over at once, as they do without a quorum provider.
+        """
         is_kept = not self.ledger.decision.may_be_replaced(Use.SERVICES)
         return self.ledger.has_provider or is_kept or self._status.in_maintenance
 
@@ -195,8 +205,9 @@ class Takeover:
         if self.ledger.has_provider:
             self.lost |= {nodeid for nodeid in table.absent_without_lease if not self.is_released(nodeid)}
         self._log_lost_nodes()
-        # The lowest member that has a ledger sends the releases. The coordinator may have no quorum provider,
-        # and would then not learn that a node was fenced or confirmed off.
+        # The releases are sent by the member with the lowest id among those that have a ledger. That is not
+        # always the coordinator: a coordinator without a quorum provider has no ledger, and would not learn
+        # that a node was fenced or confirmed off.
         deciders = table.present & self.ledger.members if self.ledger.has_provider else table.present
         if status.nodeid != min(deciders, default=None):
             return
