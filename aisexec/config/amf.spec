@@ -9,27 +9,30 @@ fence = text(default='', change=reload)
 # are also taken over when the node's lease expires. The key applies only if fencing is configured.
 fence_required = choice('yes', 'no', default='yes', change=reload)
 # In a two_node cluster, the time for which one node delays fencing, so that the nodes do not fence each
-# other. The node named by kv.leader_key fences first. Otherwise the node with more services does.
+# other. The node named by kv.leader_key fences first. If that key names no node, the node that runs more
+# services fences first.
 fence_delay = duration(default=5000, unit=ms, change=reload)
 # How long one run of a fence agent or fence command may take.
 fence_timeout = duration(default=60000, min=1000, unit=ms, change=reload)
-# The fence devices to try, such as: board, pdu_a + pdu_b. Commas separate levels, which are tried in turn.
-# All devices that are joined by + must succeed. The device in amf.fence has the name default.
+# The fence devices to try, as levels that are separated by commas. For example, 'board, pdu_a + pdu_b' tries
+# the device board first. If board fails, both pdu_a and pdu_b must succeed. To include the agent from
+# amf.fence, use the name default.
 fence_levels = text(default='', change=reload)
-# With yes, a node that fails to stop a service is fenced or reset by its watchdog, so that the service can
+# With yes, a node that fails to stop a service is fenced, or its own watchdog resets it. The service can then
 # fail over. With no, the failover waits until the stop succeeds.
 fence_failed_stop = choice('yes', 'no', default='yes', change=reload)
-# With yes, a node's watchdog resets the node if its services cannot be stopped or still run after its lease.
-# The other nodes take over after the lease plus twice resources.watchdog_timeout. This needs
-# resources.watchdog_device, and either three nodes or a quorum device.
+# With yes, a node's watchdog resets the node if a service cannot be stopped, or if a service still runs after
+# the node's lease has expired. Before the other nodes take over, they wait for the lease and then for twice
+# resources.watchdog_timeout. Self-fencing needs resources.watchdog_device, and either three nodes or a quorum
+# device.
 self_fence = choice('no', 'yes', default='no', change=start)
-# With yes, a node of a two_node cluster takes over services without fencing its silent peer. If only the
-# network has failed, both nodes run the services (split brain).
+# With yes, a node of a two_node cluster takes over services when the other node stops responding, without
+# fencing that node. If only the network has failed, both nodes run the services (split brain).
 two_node_takeover = choice('no', 'yes', default='no', change=reload)
 # A fence device. The section may be repeated.
 [[fence_device]]
 [[[__many__]]]
-# Name of the device in fence_levels.
+# Name by which fence_levels refers to this fence device.
 name = text(change=reload)
 # Fence agent with the options that apply to all nodes. Any other command also works, and gets the node's name
 # as its last argument.
@@ -42,6 +45,6 @@ timeout = duration(default=None, min=1000, unit=ms, change=reload)
 # With yes, fencing is confirmed by the agent's status action. With no, the agent's exit status is trusted.
 # The default is yes, except for agents without a usable status, such as fence_kdump and fence_sbd.
 status = choice('yes', 'no', default=None, change=reload)
-# With yes, each node unfences itself before it starts services, by running the agent with action=on. The
-# default is yes for fence_scsi and fence_mpath.
+# With yes, each node runs the agent with action=on before it starts services. This gives the node access to
+# the shared storage (unfencing). The default is yes for fence_scsi and fence_mpath.
 unfence = choice('yes', 'no', default=None, change=reload)

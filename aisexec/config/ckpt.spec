@@ -1,8 +1,9 @@
-# Limits and guarantees of the checkpoint service, applied to this node's clients. Use the same values on all
-# nodes.
+# Limits and guarantees of the checkpoint service. Each node applies them to its own clients, so use the same
+# values on all nodes.
 [ckpt]
-# When a change is acknowledged. With agreed, that happens once the order of the change is fixed. With safe,
-# it happens once all nodes have the change.
+# Sets when a call that changes a checkpoint returns. With agreed, the call returns once the change has its
+# place in the cluster-wide message order. With safe, the call returns only once all nodes have received the
+# change.
 guarantee = choice('agreed', 'safe', default='agreed', change=reload)
 # Names of the checkpoints that survive a power failure of all nodes, separated by spaces or commas. `*` and
 # `?` are wildcards. Requires quorum.provider.

@@ -21,10 +21,10 @@ compatibility = text(default=None, change=ignored)
 version = u32(min=2, max=2, change=start)
 # Name of the cluster. With transport udp, the default multicast address is derived from it.
 cluster_name = text(default=None, change=start)
-# Cluster identifier assigned by pcs. It is only stored in cmap.
+# Cluster identifier assigned by pcs. aisexec stores the value in cmap, and does not otherwise use it.
 cluster_uuid = text(default=None, change=start)
-# Version number of the configuration. A node does not join if another node has a higher number. 0 disables
-# the check.
+# Version number of the configuration. A node does not join the cluster if another node's config_version is
+# higher than its own. 0 disables the check.
 config_version = u64(default=0, change=reload)
 # Network transport. knet supports several links, udpu uses unicast, and udp uses multicast or broadcast. iba,
 # also called rdma, uses InfiniBand or RoCE. Without a nodelist, the default is udp.
@@ -37,16 +37,17 @@ nodeid = u32(default=None, change=start)
 # Clear the top bit of a nodeid that is derived from an IPv4 address.
 clear_node_high_bit = choice('yes', 'no', default='no', change=start)
 # Encrypt and authenticate cluster traffic. With on, crypto_cipher defaults to aes256 and crypto_hash to
-# sha256. The default is off, or on in a file without a nodelist.
+# sha256. The default is off if the file has a nodelist, and on if it has none.
 secauth = choice('on', 'off', also='false no 0', default=None, change=start, knet=reload)
-# Encryption library, which may differ between nodes. The default is the fastest installed library, which nss
-# and gcrypt also select. pycryptodome is 30 to 200 times slower than openssl.
+# Encryption library, which may differ between nodes. By default, the fastest installed library is used. The
+# values nss and gcrypt have the same effect as the default. pycryptodome is 30 to 200 times slower than
+# openssl.
 crypto_model = choice('nss', 'openssl', 'gcrypt', 'pycryptodome', default=None, change=start, knet=reload)
 # Cipher that encrypts cluster traffic. A cipher requires crypto_hash. knet supports only AES. The weak
 # sober128 works only with udp and udpu, and requires crypto_hash sha1.
 crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', 'sober128', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
-# Hash function that authenticates cluster traffic. knet always uses the hash. The other transports use it
-# only if crypto_cipher is none or sober128.
+# Hash function that authenticates cluster traffic. knet always uses this hash. The other transports use it
+# only if crypto_cipher is none or sober128, because their other ciphers authenticate the traffic themselves.
 crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', default=None, change=start, knet=reload)
 # Obsolete cipher setting of corosync 1.x and 2.x.
 crypto_type = text(default=None, change=ignored)
@@ -55,13 +56,14 @@ crypto_accept = text(default=None, change=ignored)
 # Path of the file with the shared key. The default is /etc/corosync/authkey, or /etc/ais/authkey for a
 # configuration in /etc/ais. The environment variable COROSYNC_TOTEM_AUTHKEY_FILE overrides the default.
 keyfile = text(default=None, change=start, knet=reload)
-# The shared key itself, which anyone who can read this file can see. It is ignored if keyfile is set.
+# The shared key, written directly in corosync.conf. Anyone who can read corosync.conf can then see the key.
+# If keyfile is set, this setting is ignored.
 key = text(default=None, change=start, knet=reload)
 # How several links are used. passive uses the working link with the highest knet_link_priority. active uses
 # all links at once, and rr uses each in turn.
 link_mode = choice('passive', 'active', 'rr', default='passive', change=reload, on=knet)
 # DSCP value in the IP headers: a number from 0 to 63, or a name (cs0 to cs7, af11 to af43, ef). With 0, knet
-# requests low delay, and the other transports leave the field unset.
+# marks its packets as low-delay traffic, and the other transports do not mark their packets.
 ip_dscp = dscp(default=0, change=start)
 # Obsolete setting for the redundant rings of corosync 1.x and 2.x.
 rrp_mode = text(default=None, change=ignored)
@@ -102,41 +104,45 @@ join = u32(default=50, unit=ms, change=live)
 send_join = u32(default=0, unit=ms, change=live)
 # Timeout for agreeing on a new membership. It must not be less than join. Default: 1.2 * token.
 consensus = u32(default=None, unit=ms, change=live)
-# A shorter token timeout, of at least 500 ms. It applies only while all members run aisexec with the same
-# value. A silent node is then dropped 200 ms after this timeout, without the wait for consensus. 0 disables
-# it.
+# A shorter token timeout, of at least 500 ms. It applies only while all members run aisexec and have the same
+# early_token. A node that does not respond is then removed from the ring 200 ms after this timeout, without
+# waiting for the consensus timeout. 0 disables the shorter timeout.
 early_token = u32(default=0, unit=ms, change=live)
 # Time for which a disconnected node keeps its services and locks. If this key is set, the node is not fenced
 # during that time. 0 selects the minimum, which is token + consensus + 1000.
 lease = u32(default=0, unit=ms, change=live)
-# Time without traffic after which the ring looks for other partitions.
+# Time without traffic after which the nodes look for other partitions of the cluster to merge with.
 merge = u32(default=200, unit=ms, change=live)
 # Interval between checks of a network interface that is down.
 downcheck = u32(default=1000, unit=ms, change=live)
-# Number of token rotations for which a node may miss a message before a new membership is formed.
+# Number of token rotations for which a node may fail to receive a message. After that, a new membership is
+# formed.
 fail_recv_const = u32(default=2500, unit=rotations, change=live)
-# Number of token rotations without messages after which the token pauses for the time in hold. If the key is
-# unset and all nodes run aisexec, the token pauses as soon as no node needs it.
+# Number of token rotations without messages after which the ring is idle. A node then keeps the token for the
+# time set by the key hold. If seqno_unchanged_const is unset and all nodes run aisexec, the ring is idle as
+# soon as no node needs the token.
 seqno_unchanged_const = u32(default=30, unit=rotations, change=live)
 # Number of missed heartbeats after which the token counts as lost. 0 disables heartbeat detection.
 heartbeat_failures_allowed = u32(default=0, change=live)
 # Maximum network delay assumed for heartbeat detection.
 max_network_delay = u32(default=50, unit=ms, change=live)
-# Maximum number of messages that all nodes together send per token rotation. If this key and max_messages are
-# unset, a ring of aisexec nodes sends more as long as no packet is lost.
+# Maximum number of messages that all nodes together send per token rotation. If neither this key nor
+# max_messages is set and all nodes run aisexec, the nodes exceed the default as long as no packet is lost.
 window_size = u32(default=50, unit=messages, change=live)
-# Maximum number of messages that a node sends in one batch while it has the token. Its batches together may
-# have up to window_size minus max_messages messages.
+# Maximum number of messages that a node sends in one batch while it has the token. A node may send several
+# batches before it passes the token on. The limit for their total is window_size minus max_messages, which is
+# 33 by default.
 max_messages = u32(default=17, unit=messages, change=live)
 # Number of messages that a node may send just after it has passed the token on. With 0, a node sends all its
 # messages before it passes the token on.
 accelerated_window = u32(default=0, unit=messages, change=live)
-# Number of token visits to wait for a missing message before requesting its retransmission.
+# Number of times that a node receives the token before it requests the retransmission of a missing message.
 miss_count_const = u32(default=5, unit='token visits', change=live)
-# Drop packets from addresses that are not in the nodelist. knet and iba always drop them. With knet, the
-# value no suppresses the log message about them.
+# Drop packets from addresses that are not in the nodelist. knet and iba drop such packets even with the value
+# no. With knet, that value only turns off the log message about the dropped packets.
 block_unlisted_ips = choice('yes', 'no', default='yes', change=live)
-# Do not hold the token while messages are being retransmitted.
+# With yes, an idle node passes the token on at once while messages are being retransmitted, instead of
+# keeping it for the time set by the key hold.
 cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
 # Interval between path MTU discoveries.
 knet_pmtud_interval = u32(default=30, unit=s, change=live, on=knet)
@@ -150,7 +156,8 @@ knet_compression_threshold = u32(default=0, unit=bytes, change=live, on=knet)
 # Compression level.
 knet_compression_level = i32(default=0, change=live, on=knet)
 
-# A network interface (udp), or a link (knet).
+# The settings of one network path. With transport udp, the section describes the network interface. With
+# knet, it describes one link.
 [[interface]]
 [[[__many__]]]
 # Number of the link. Only knet supports numbers other than 0.
@@ -165,8 +172,8 @@ broadcast = choice('yes', 'no', default='no', change=start, on=udp)
 # Multicast address. If it is unset, udp derives an address from cluster_name, and iba sends to each node
 # separately.
 mcastaddr = text(default=None, change=start, on='udp iba')
-# UDP port. The default is 5405 plus the link number. Transport udp also sends from the next lower port. With
-# iba, this is the port of the RDMA connection manager.
+# UDP port. The default is 5405 plus the link number. Transport udp also uses the port below this one for
+# sending, such as 5404. With iba, this is the port of the RDMA connection manager.
 mcastport = u16(default=None, change=start, knet=reload)
 # Time to live of multicast packets.
 ttl = u8(default=1, change=start, on=udp)
@@ -184,13 +191,13 @@ knet_pong_count = u32(default=2, change=reload, on=knet)
 # IP protocol of the link. sctp is not supported.
 knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
 
-# A node of transport udpu, in a file without a nodelist.
+# With transport udpu, a file without a nodelist lists the cluster's nodes in these sections.
 [[[[member]]]]
 [[[[[__many__]]]]]
 # Address of a node.
 memberaddr = texts(default=None, change=reload, on=udpu)
 
-# Timeouts in OpenAIS syntax. Each sets the totem key of the same meaning.
+# Timeouts in OpenAIS syntax. Each key sets the corresponding key in section totem.
 [[timeout]]
 token = u32(default=None, unit=ms, change=reload)
 token_retransmit = u32(default=None, unit=ms, change=reload)
@@ -205,7 +212,7 @@ merge = u32(default=None, unit=ms, change=reload)
 downcheck = u32(default=None, unit=ms, change=reload)
 fail_recv_const = u32(default=None, unit=rotations, change=reload)
 
-# The section totem.timeout at the top level, where OpenAIS had it.
+# The same keys as in totem.timeout. OpenAIS had this section at the top level of the file.
 [timeout]
 token = u32(default=None, unit=ms, change=reload)
 token_retransmit = u32(default=None, unit=ms, change=reload)
@@ -222,7 +229,7 @@ fail_recv_const = u32(default=None, unit=rotations, change=reload)
 
 # The nodes of the cluster.
 [nodelist]
-# One node.
+# One node of the cluster. Repeat the section for each node.
 [[node]]
 [[[__many__]]]
 # Identifier of the node. knet requires a nodeid below 65536. With other transports, the default is derived
@@ -233,7 +240,8 @@ name = text(default=None, change=reload)
 # The fence agent's options for this node, such as ip=192.0.2.101 or plug=3. They apply to the agent in
 # amf.fence.
 fence = text(default=None, change=reload)
-# The fence devices to try for this node. This key replaces amf.fence_levels.
+# The fence devices to try for this node. The value has the format of amf.fence_levels, and overrides that key
+# for this node.
 fence_levels = text(default=None, change=reload)
 # Votes of the node.
 quorum_votes = u32(default=1, change=live)
@@ -278,9 +286,9 @@ syslog_level = priority(default=None, change=live)
 debug = choice('on', 'off', 'trace', default='off', change=live)
 # Timestamp on each line: off (none), on (seconds) or hires (milliseconds).
 timestamp = choice('on', 'off', 'hires', default='hires', change=live)
-# Log source file and line.
+# Add the source file and line number to each log line.
 fileline = choice('on', 'off', default='off', change=live)
-# Log the function name.
+# Add the name of the logging function to each log line.
 function_name = choice('on', 'off', default='off', change=live)
 # Keep a flight recorder of recent log records, including trace level. Read it with corosync-blackbox(8).
 blackbox = choice('on', 'off', default='on', change=start)
@@ -307,10 +315,10 @@ debug = choice('on', 'off', 'trace', default=None, change=live)
 # Obsolete trace classes of corosync 1.x.
 tags = text(default=None, change=ignored)
 
-# Logging settings for another daemon, or for this one (name: corosync).
+# Logging settings for one daemon, which the key name selects.
 [[logging_daemon]]
 [[[__many__]]]
-# Name of the daemon.
+# Name of the daemon to which the settings apply. For aisexec, the name is corosync.
 name = text(change=live)
 # Restrict the settings to this subsystem of the daemon.
 subsys = text(default=None, change=live)
@@ -331,7 +339,7 @@ ___many___ = text
 [[[__many__]]]
 ___many___ = text
 
-# Quorum; see votequorum(5).
+# The votes and rules that decide which partition has quorum. See also votequorum(5).
 [quorum]
 # Quorum algorithm. Without this key the cluster has no quorum service.
 provider = choice('corosync_votequorum', default=None, change=start)
@@ -340,37 +348,41 @@ provider = choice('corosync_votequorum', default=None, change=start)
 expected_votes = u32(default=None, unit=votes, change=live)
 # Votes of this node in a file without a nodelist. The value must be 1.
 votes = u32(default=None, unit=votes, change=live)
-# With 1, a node of a two-node cluster keeps quorum alone. This also turns on wait_for_all by default.
+# With 1, each node of a two-node cluster keeps quorum when it loses the other node. This also turns on
+# wait_for_all by default.
 two_node = u8(default=0, change=live)
-# With 1, a starting cluster has no quorum until all nodes have been seen. The default is the value of
+# With 1, a starting cluster has no quorum until all nodes have joined once. The default is the value of
 # two_node.
 wait_for_all = u8(default=None, change=start)
 # With 1, the expected votes are lowered as nodes fail one by one, so that the remaining nodes keep quorum.
 last_man_standing = u8(default=0, change=start)
 # Time between the loss of a node and the lowering of the expected votes by last_man_standing.
 last_man_standing_window = u32(default=10000, unit=ms, change=start)
-# With 1, the half that contains auto_tie_breaker_node keeps quorum in an even split.
+# With 1, one half keeps quorum when the cluster splits into two equal halves. It is the half that contains
+# auto_tie_breaker_node.
 auto_tie_breaker = u8(default=0, change=start)
-# The node that decides an even split: lowest or highest (node id), or a list of node ids.
+# The node whose half keeps quorum in an even split. The value is lowest (the node with the lowest id),
+# highest, or a list of node ids.
 auto_tie_breaker_node = text(default=None, change=start)
 # With 1, the expected votes are lowered when a node leaves cleanly.
 allow_downscale = u8(default=0, change=start)
-# With 1, the node stores the highest expected votes that it has seen, and never expects fewer.
+# With 1, the node stores the highest expected votes that it has seen, and never lowers the expected votes
+# below that number.
 expected_votes_tracking = u8(default=0, change=start)
 # Time to wait for a leaving node.
 leaving_timeout = u32(default=None, unit=ms, change=ignored)
 
-# A quorum device. Its subsections are read by the device's daemon.
+# A quorum device. The subsections are read by corosync-qdevice.
 [[device]]
-# Model of the quorum device. Without this key there is no device.
+# Model of the quorum device, such as net. Without this key, the cluster has no quorum device.
 model = text(default=None, change=live)
-# Time without a vote after which the device counts as lost.
+# Time after which the quorum device is considered lost if it has not voted.
 timeout = u32(default=10000, unit=ms, change=live)
-# Timeout of the device during a membership change.
+# Timeout of the quorum device during a membership change. It then applies instead of the key timeout.
 sync_timeout = u32(default=30000, unit=ms, change=live)
-# Votes of the device.
+# Number of votes that the quorum device has.
 votes = u32(default=None, unit=votes, change=live)
-# With 1, the device's vote alone gives a partition quorum.
+# With 1, a partition has quorum whenever the quorum device votes for it, however few nodes it has.
 master_wins = u8(default=0, change=start)
 ___many___ = text
 # Options of the device's model.
@@ -385,7 +397,8 @@ qb_ipc_type = choice('native', 'shm', 'socket', default='native', change=start)
 ipc_semaphores = choice('posix', 'sysv', default='posix', change=start)
 # Use real-time round-robin scheduling at the highest priority.
 sched_rr = choice('yes', 'no', default='yes', change=start)
-# The daemon's nice value, or max or min. It applies only if sched_rr is no.
+# The daemon's scheduling priority: a nice value, max for the highest priority, or min for the lowest. The key
+# applies only if sched_rr is no.
 priority = nice(default=None, change=start)
 # Move the daemon to the root cgroup. With auto, the daemon moves only if the kernel refuses real-time
 # scheduling.
@@ -403,15 +416,15 @@ state_dir = text(default='/var/lib/corosync', change=start)
 watchdog_device = text(default=None, change=start)
 # Time after which the watchdog resets a hung node, from 2 to 120 seconds.
 watchdog_timeout = u32(default=6, unit=s, change=live)
-# The subsections memory_used (percent) and load_15min are monitored if they have the key max. The key
-# recovery sets the action when max is exceeded: none, watchdog, reboot or shutdown.
+# To monitor memory use or load, add a subsection memory_used (in percent) or load_15min, and set its key max.
+# The subsection's key recovery sets the action when max is exceeded: none, watchdog, reboot or shutdown.
 [[system]]
 ___many___ = text
 [[[__many__]]]
 # Interval between checks of a monitored system resource.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
-# Processes that use SAM.
+# Processes that are monitored through SAM, the Simple Availability Manager.
 [[process]]
 ___many___ = text
 [[[__many__]]]
@@ -419,15 +432,15 @@ ___many___ = text
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 
-# A network device over knet.
+# corosync's virtual network device, which tunnels traffic over knet. aisexec does not support it.
 [nozzle]
-# Name of the device.
+# Name of corosync's virtual network device.
 name = text(default=None, change=ignored)
-# Address of the device.
+# IP address of corosync's virtual network device.
 ipaddr = text(default=None, change=ignored)
-# Prefix length of the device's network.
+# Prefix length of the address in ipaddr.
 ipprefix = text(default=None, change=ignored)
-# MAC address of the device.
+# MAC address of corosync's virtual network device.
 macaddr = text(default=None, change=ignored)
 
 # Users and groups that may connect in addition to root.
@@ -438,17 +451,17 @@ uid = texts(default=None, change=reload)
 # Name or id of a group whose members may connect.
 gid = texts(default=None, change=reload)
 
-# Load generator.
+# corosync's load generator, which sends test messages.
 [pload]
-# Number of messages.
+# Number of test messages that the load generator sends.
 count = u32(default=None, change=ignored)
-# Size of a message.
+# Size of each test message.
 size = u32(default=None, unit=bytes, change=ignored)
 ___many___ = text
 
-# IPC of corosync 2.x (now section system).
+# The client communication setting of corosync 2.x, which is now in section system.
 [qb]
-# The same as qb_ipc_type.
+# Old name of qb_ipc_type in section system.
 ipc_type = choice('native', 'shm', 'socket', default=None, change=start)
 
 # User and group of corosync 1.x.

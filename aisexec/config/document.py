@@ -6,20 +6,22 @@ The text between the file's two marker lines is replaced.
 from __future__ import annotations
 
 import sys
+import textwrap
 from collections.abc import Iterator
 from itertools import groupby
 
 from aisexec.config.kinds import one_of
-from aisexec.config.schema import KeyInfo, keys
+from aisexec.config.schema import KeyInfo, keys, section_docs
 
 BEGIN = "<!-- keys: begin -->"
 END = "<!-- keys: end -->"
 
+_WIDTH = 120
 _CHANGE = {"live": "running", "reload": "reload", "start": "start", "ignored": "no effect"}
 
 
 def reference() -> str:
-    """Return the key reference in Markdown, with a heading per section and a table row per key."""
+    """Return the key reference in Markdown, with an introduction per section and a table row per key."""
     return "\n".join(_lines()) + "\n"
 
 
@@ -35,6 +37,8 @@ def replace_reference(text: str) -> str:
 def _lines() -> Iterator[str]:
     for section, infos in groupby(keys(), key=lambda info: info.section):
         yield f"\n### {section or 'Top level'}\n"
+        if introduction := section_docs().get(section):
+            yield textwrap.fill(introduction, _WIDTH, break_on_hyphens=False) + "\n"
         yield "| key | value | default | change | meaning |"
         yield "|---|---|---|---|---|"
         yield from (_row(info) for info in infos)

@@ -1,4 +1,4 @@
-# The key-value store and its etcd gateway. aisexec-gateway reads its keys when it starts.
+# The key-value store and its etcd gateway. aisexec-gateway reads these settings only when it starts.
 [kv]
 # A key in the store whose value is a node name, such as Patroni's leader key. When two servers lose contact,
 # the named node fences the other one first.

@@ -1,17 +1,19 @@
-# Limits and guarantees of the message service, applied to this node's clients. Use the same values on all
-# nodes.
+# Limits and guarantees of the message service. Each node applies them to its own clients, so use the same
+# values on all nodes.
 [msg]
-# When a sent message is acknowledged. With agreed, that happens once the order of the message is fixed. With
-# safe, it happens once all nodes have the message.
+# Sets when the sender of a message gets its acknowledgement. With agreed, the sender gets it once the message
+# has its place in the cluster-wide message order. With safe, the sender gets it only once all nodes have
+# received the message.
 guarantee = choice('agreed', 'safe', default='agreed', change=reload)
-# When a message leaves its queue. With later, it is removed after the reader has received it, so a node
-# failure can deliver it twice. With first, it is removed beforehand, so a node failure can lose it.
+# Sets when a message is removed from its queue. With later, the message is removed after the reader has
+# received it, so it may be delivered twice if a node fails. With first, the message is removed before the
+# reader receives it, so it may be lost if a node fails.
 removal = choice('later', 'first', default='later', change=reload)
 # Names of the queues that survive a power failure of all nodes, separated by spaces or commas. `*` and `?`
 # are wildcards. Requires quorum.provider.
 durable = text(default='', change=reload)
-# What queues do without quorum. With go, they keep serving clients. With wait, calls wait until quorum
-# returns.
+# Sets how queues behave on a node that has no quorum. With go, clients can keep using the queues. With wait,
+# their calls block until the node has quorum again.
 partition = choice('go', 'wait', default='go', change=reload)
 # Maximum number of queues in the cluster.
 queues = u32(min=1, max=65536, default=4096, change=reload)

@@ -1,13 +1,14 @@
-# Restricted permissions. Each key lists users, and groups as @NAME, separated by spaces or commas.
+# Restricted permissions. Each key lists users and groups, separated by spaces or commas. Write a group as
+# @NAME.
 [rights]
 # Users who may view nodes, votes, settings, services and lock holders. This is enough for aisctl status,
 # aisexec-top and the exporter.
 look = text(default='', change=reload)
 # Users who may take locks, as aisctl lock run does.
 lock = text(default='', change=reload)
-# Users who may run administrative commands, such as aisctl service move and aisctl node confirm-off. This
-# permission includes look.
+# Users who may run administrative commands, such as aisctl service move and aisctl node confirm-off. These
+# users also have the permission look.
 order = text(default='', change=reload)
-# Users who may read and write the key-value store, directly or through the etcd gateway on loopback. List the
-# gateway's own user, too.
+# Users who may read and write the key-value store, directly or through the etcd gateway on loopback. Also
+# list the user that runs aisexec-gateway.
 store = text(default='', change=reload)

@@ -47,8 +47,9 @@ STEPS: Final = {
     ),
     "address": Key(
         "ADDRESS/PREFIX [DEVICE]",
-        "Adds a virtual IP (IPv4 or IPv6). The default device is the one in the address's subnet."
-        " A link-local IPv6 address can be used once per device, if each line names its device.",
+        "Adds a virtual IP (IPv4 or IPv6). Without `DEVICE`, the address is added to the network "
+        "interface in the same subnet. Several lines may have the same link-local IPv6 address if each "
+        "names a different `DEVICE`.",
     ),
 }
 
@@ -61,8 +62,8 @@ OPTIONS: Final = {
     "rise": Key("NUMBER", "The step has started after this many successful checks in a row.", "1"),
     "check_timeout": Key(
         "DURATION",
-        "A check that takes longer has failed.",
-        f"The interval, but at least 1 s and at most 5 s. {_AGENT_TIME}",
+        "Sets the timeout of the check. A check that times out has failed.",
+        f"The value of `every`, but at least 1 s and at most 5 s. {_AGENT_TIME}",
     ),
     "check_user": Key("NAME[:GROUP]", "Runs the check as this user.", "the step's user"),
     "start": Key(
@@ -72,7 +73,7 @@ OPTIONS: Final = {
     ),
     "stop": Key(
         "DURATION",
-        "Sets the stop timeout. Any remaining processes are then killed.",
+        "Sets the stop timeout. Processes that still run after this time are killed.",
         f"{DEFAULT_TIMES.terminate:g} s. {_AGENT_TIME}",
     ),
     STOP_COMMAND: Key(
@@ -94,7 +95,9 @@ OPTIONS: Final = {
         " (soft:hard).",
     ),
     "standby": Key(
-        "NUMBER", "Runs [replicas](../operating/amf.md#replicas) on this many other nodes, or on `all`."
+        "NUMBER",
+        "Runs [replicas](../operating/amf.md#replicas) on this many other nodes. With `all`, every other "
+        "node runs a replica.",
     ),
     "promoted": Key(
         "NUMBER", "Runs [primaries](../operating/amf.md#multiple-primaries) on this many nodes, or on `all`."
@@ -126,11 +129,16 @@ SERVICE: Final = {
         "Runs the service [on the same node](../operating/placement.md#services-that-move-together) as these"
         " services (colocation).",
     ),
-    "optional": Key("yes", "The services in `with` never move for the sake of this service.", "`no`"),
+    "optional": Key(
+        "yes",
+        "If this service cannot run on the node of the services in `with`, this service stays stopped. "
+        "The cluster does not move those services to another node for it.",
+        "`no`",
+    ),
     "after": Key(
         "SERVICE ...",
         "Starts the service after these services, and stops it before them (ordering)."
-        " If such a service has a copy on the same node, that copy counts.",
+        " If one of these services has a copy on the same node, this service waits for that local copy.",
     ),
     "apart": Key(
         "SERVICE ...",
@@ -140,12 +148,14 @@ SERVICE: Final = {
     "prefer_apart": Key("SERVICE ...", "Shares a node with these services only if no other node is usable."),
     "failback": Key(
         "DURATION",
-        "[Returns](../operating/placement.md#failback) to a preferred node once that node has been usable for"
-        " this long. With `yes`, the service returns at once.",
+        "[Returns](../operating/placement.md#failback) to a preferred node once that node has been able "
+        "to run the service for this long. With `yes`, the service returns at once.",
         "`no`",
     ),
     "enabled": Key(
-        "no", "Keeps the service stopped, and also the services that run `with` or `after` it.", "`yes`"
+        "no",
+        "Keeps the service stopped. Services that name it in their `with` or `after` line stay stopped too.",
+        "`yes`",
     ),
     "node_checks": Key("NAME ...", "Moves the service when one of these [node checks](#node-checks) fails."),
     "cleanup": Key(
@@ -155,7 +165,8 @@ SERVICE: Final = {
     ),
     "address_probe": Key(
         "no",
-        "Adds the [virtual IPs](../operating/amf.md#virtual-ips) without probing for a duplicate.",
+        "Adds the [virtual IPs](../operating/amf.md#virtual-ips) without first checking whether another "
+        "machine uses them.",
         "`yes`",
     ),
 }
@@ -164,13 +175,14 @@ SERVICE_HOOKS: Final = {
     "on_active": Key("COMMAND", "Runs on a node when the service has started or been promoted there."),
     "on_standby": Key("COMMAND", "Runs on a node when that node becomes a standby for the service."),
     "on_failed": Key(
-        "COMMAND", "Runs on a node when the service, its link or a node check has failed there."
+        "COMMAND",
+        "Runs on a node when the service, the service's network link or a node check has failed there.",
     ),
     "on_stopped": Key(
         "COMMAND", "Runs on a node when an operator, an expired lease or a shutdown stops the service there."
     ),
-    "on_change": Key("COMMAND", "Runs on each of these changes, after the hook of the new state."),
-    "hook_timeout": Key("DURATION", "Limits each run of a hook.", f"{HOOK_TIMEOUT:g} s"),
+    "on_change": Key("COMMAND", "Runs on each of the four state changes above, after that state's own hook."),
+    "hook_timeout": Key("DURATION", "Sets the timeout for each run of a hook.", f"{HOOK_TIMEOUT:g} s"),
     "hook_user": Key("NAME[:GROUP]", "Runs the hooks as this user.", "root"),
     **{f"{hook}_user": Key("NAME[:GROUP]", f"Runs `{hook}` as this user.", "`hook_user`") for hook in HOOKS},
 }
@@ -185,7 +197,9 @@ TESTS: Final = {
         "Passes if the file system has this much free space for ordinary users."
         " The size ends with `K`, `M`, `G`, `T` or `%`.",
     ),
-    "drain": Key("/PATH", "Passes if the file does not exist."),
+    "drain": Key(
+        "/PATH", "Passes if the file does not exist. Create the file to move services off the node."
+    ),
     "run": Key("COMMAND", "Passes if the command exits with status 0."),
 }
 
@@ -198,7 +212,7 @@ TEST_OPTIONS: Final = {
     "fall": Key(
         "NUMBER",
         "The check has failed after this many failed tests in a row.",
-        f"{_CHECK.fall}; 3 for `ping`; {LINK_CHECK.fall} for `link`",
+        f"3 for `ping`, {LINK_CHECK.fall} for `link`, and otherwise {_CHECK.fall}",
     ),
     "rise": Key(
         "NUMBER",
@@ -207,17 +221,22 @@ TEST_OPTIONS: Final = {
     ),
     "timeout": Key(
         "DURATION",
-        "A test that takes longer is killed and has failed. `link` does not accept this option.",
+        "Sets the timeout of a test. A test that times out is killed and has failed. `link` does not "
+        "accept this option.",
         f"{_CHECK.timeout:g} s; for `ping`, 4 s plus 1 s per host",
     ),
     "user": Key("NAME[:GROUP]", "Runs the test as this user. `link` does not accept this option.", "root"),
     "weight": Key(
         "NUMBER",
-        "A service prefers the node whose failing checks have the lowest total weight.",
+        "Sets how serious a failure of this check is. A service prefers the node whose failing checks "
+        "have the lowest total weight.",
         f"{_CHECK.weight}",
     ),
     "if_all_fail": Key(
-        "stop", "The service never runs where the check fails, even if no other node is left.", "`stay`"
+        "stop",
+        "The service never runs where the check fails, so it stops if the check fails on all nodes. With "
+        "`stay`, the service keeps running in that case.",
+        "`stay`",
     ),
 }
 
@@ -237,13 +256,15 @@ ALERT: Final = {
     ),
     "timeout": Key(
         "DURATION",
-        "Limits the time for one event. A command is then killed with its children.",
+        "Sets the timeout for sending one event. A command that times out is killed, along with its child"
+        " processes.",
         f"{_ALERT.timeout:g} s",
     ),
     "user": Key("NAME[:GROUP]", "Sends the alert as this user.", "root"),
     "environment": Key(
         "NAME=VALUE ...",
-        "Sets variables for the command. A webhook uses `https_proxy` and `SSL_CERT_FILE`."
+        "Sets environment variables for the command. For a webhook, you can set `https_proxy` and "
+        "`SSL_CERT_FILE` here."
         " The line can be repeated.",
     ),
     "header": Key("NAME: VALUE", "Adds an HTTP header to the webhook's request. The line can be repeated."),
@@ -253,7 +274,8 @@ ALERT: Final = {
     ),
     "timestamp_format": Key(
         "FORMAT",
-        "Sets the format of the command's `CRM_alert_timestamp`, as for `date`.",
+        "Sets the time format of the variable `CRM_alert_timestamp`, which the command gets. The syntax "
+        "is that of date(1).",
         f"`{_ALERT.timestamp_format}`",
     ),
 }

@@ -60,7 +60,7 @@ GROUPS: Final = (
     Limit(
         "Entries in all CPG iterations",
         count(daemon.ITERATION_ENTRIES_MAX),
-        "The client with the most entries loses its iterations.",
+        "The daemon discards the iterations of the client that has the most entries.",
     ),
     Limit("Size of an EVS message", size(evs_layout.MESSAGE_MAX), TOO_BIG),
     Limit(
@@ -115,7 +115,7 @@ EVENTS: Final = (
     Limit(
         "Deletions that the cluster remembers",
         f"{count(evt.EVT_TOMBSTONES_MAX)} events, {evt.EVT_CHANNEL_TOMBSTONES_MAX} channels",
-        "Older events and channels may reappear when a partition heals.",
+        "Events and channels that were deleted earlier may reappear when a partition heals.",
     ),
 )
 
@@ -133,14 +133,14 @@ CHECKPOINTS: Final = (
         DISCONNECTED,
     ),
     Limit(
-        "A node's list of checkpoints in a membership change",
+        "Size of the checkpoint list that a node sends in a membership change",
         size(ckpt.CKPT_SYNC_BYTES_MAX),
         "The node is treated as having no checkpoints.",
     ),
     Limit(
         "Deletions that the cluster remembers",
         count(ckpt.CKPT_TOMBSTONES_MAX, "checkpoints"),
-        "Older checkpoints may reappear when a partition heals.",
+        "Checkpoints that were deleted earlier may reappear when a partition heals.",
     ),
 )
 
@@ -162,12 +162,12 @@ LOCKS: Final = (
     Limit(
         "Locks that deadlock detection examines",
         count(lck.LCK_CYCLE_STEPS_MAX),
-        "The request waits until its timeout.",
+        "A deadlock is not detected, so the request waits until its timeout.",
     ),
     Limit(
-        "Remembered jobs of `aisctl lock run --no-wait`",
+        "Jobs of `aisctl lock run --no-wait` that the cluster records as already run",
         f"{count(lck_job.JOBS_MAX)}, for {seconds(jobs.KEPT)} each",
-        "Further jobs may run on several nodes if the clocks differ.",
+        "Further jobs are not recorded, so they may run on several nodes if the nodes' clocks differ.",
     ),
 )
 
@@ -192,7 +192,11 @@ QUEUES: Final = (
     ),
     Limit("Jobs in a work queue", count(msg.MSG_JOBS_MAX), "The queue is full."),
     Limit("Unacknowledged jobs per worker", count(msg_work.PREFETCH_MAX), "A larger `prefetch` is refused."),
-    Limit("Unacknowledged jobs per work queue", count(msg.MSG_HELD_MAX), "Workers wait for further jobs."),
+    Limit(
+        "Unacknowledged jobs per work queue",
+        count(msg.MSG_HELD_MAX),
+        "Workers get no further jobs until some jobs are acknowledged.",
+    ),
     Limit(
         "Pending calls and tracked groups per connection",
         f"{count(msg.MSG_CALLS_MAX)} calls, {count(msg.MSG_TRACKS_MAX)} groups",
@@ -206,15 +210,15 @@ QUEUES: Final = (
     Limit(
         "Deletions that the cluster remembers",
         count(msg.MSG_UNLINKED_MAX, "queues"),
-        "Older queues may reappear when a partition heals.",
+        "Queues that were deleted earlier may reappear when a partition heals.",
     ),
     Limit(
-        "Remembered merges and restarts",
+        "Queue merges and node restarts that the cluster records to detect duplicate messages",
         f"{msg.MSG_MOVED_MAX} merges of queues, {msg.MSG_INCARNATIONS_MAX} restarts per node",
         "Messages that were already read may be delivered again.",
     ),
     Limit(
-        "Remembered messages that a full queue rejected",
+        "Messages that a node records as rejected by a full queue",
         count(msg.MSG_REFUSED_MAX),
         "A message that other nodes accepted just before a membership change may be lost.",
     ),
@@ -241,7 +245,8 @@ STORE: Final = (
     ),
     Limit(
         "Keys that a transaction reads",
-        f"{count(kv.KEYS_PER_CALL_MAX)}. Key-only reads and reads of old revisions count extra.",
+        f"{count(kv.KEYS_PER_CALL_MAX)}. The limit is reached sooner by reads that return only keys, and "
+        "by reads of old revisions.",
         TOO_MANY_OPERATIONS,
     ),
     Limit("Data that a transaction reads", size(answers.ANSWER_BYTES_MAX), TOO_LARGE),
@@ -254,12 +259,18 @@ STORE: Final = (
     Limit("Unanswered calls per node", f"{count(kv.CALLS_MAX)} calls or {size(kv.CALL_BYTES_MAX)}", TOO_MANY),
     Limit("Partly received requests per node", count(long_requests.INCOMPLETE_MAX), TOO_MANY),
     Limit(
-        "Keys in a node's unsent answers",
+        "Keys in the answers that a node has not yet sent to its clients",
         count(clients.HELD_KEYS_MAX),
         "Reads of long ranges fail with `too many requests`.",
     ),
-    Limit("Time that a call waits for a paused store", seconds(kv.CALL_TIMEOUT), "The call times out."),
-    Limit("Time that a watch waits for a paused store", seconds(kv.WATCH_TIMEOUT), "The watch ends."),
+    Limit(
+        "Time that a call waits while the store is unavailable",
+        seconds(kv.CALL_TIMEOUT),
+        "The call times out.",
+    ),
+    Limit(
+        "Time that a watch waits while the store is unavailable", seconds(kv.WATCH_TIMEOUT), "The watch ends."
+    ),
     Limit(
         "Unread events of a Python watch",
         f"{count(library.KV_WATCH_EVENTS_MAX)} events or {size(library.KV_WATCH_BYTES_MAX)}",
@@ -267,7 +278,11 @@ STORE: Final = (
     ),
     Limit("Unread answers per client", count(answers.UNSENT_MAX), DISCONNECTED),
     Limit("Time for which a client reads none of its answers", seconds(answers.UNREAD_TIMEOUT), DISCONNECTED),
-    Limit("Data written since a client's oldest unread answer", size(answers.LAG_BYTES_MAX), DISCONNECTED),
+    Limit(
+        "Data written to the store while a client leaves an answer unread",
+        size(answers.LAG_BYTES_MAX),
+        DISCONNECTED,
+    ),
 )
 
 GATEWAY: Final = (
@@ -277,7 +292,7 @@ GATEWAY: Final = (
         "Further clients get `too many requests`.",
     ),
     Limit(
-        "Connections that are not yet admitted",
+        "New connections that the gateway has not yet admitted",
         f"{gateway.HANDSHAKES_MAX}, for {seconds(gateway.HANDSHAKE_TIMEOUT)} each",
         "The oldest connection is closed.",
     ),
@@ -315,8 +330,17 @@ LIBRARIES: Final = (
         f" {seconds(library.ANSWER_MARGIN + library.QUORUM_QUERY_TIMEOUT)} later if the daemon hangs.",
         "`timeout`",
     ),
-    Limit("Retries while a CPG join or leave is pending", seconds(library.BUSY_RETRY), TRY_AGAIN),
-    Limit("Retries for one part of a CPG message", seconds(library.FRAGMENT_RETRY), TRY_AGAIN, "`retry_for`"),
+    Limit(
+        "Time for which a call retries while a CPG join or leave is pending",
+        seconds(library.BUSY_RETRY),
+        TRY_AGAIN,
+    ),
+    Limit(
+        "Time for which a call retries sending one part of a CPG message",
+        seconds(library.FRAGMENT_RETRY),
+        TRY_AGAIN,
+        "`retry_for`",
+    ),
     Limit("Timers per C handle", count(c_timers()), NO_RESOURCES),
     Limit(
         "Data that the SAM supervisor stores",

@@ -70,12 +70,12 @@ CLUSTER: Final = (
     Limit("Name of a quorum device", size(votequorum.QDEVICE_NAME_SIZE - 1), returns("INVALID_PARAM")),
     Limit("Extra information of a quorum device", size(votequorum.EXTRA_INFO_MAX), returns("INVALID_PARAM")),
     Limit(
-        "Changes of votes, timeouts or maintenance that are not yet safely stored",
+        "Changes of votes, timeouts or maintenance mode that the nodes have not yet committed to disk",
         count(changes.CHARTERS_MAX),
         "A further change does not take effect.",
     ),
     Limit(
-        "Durable changes that wait for a hung disk",
+        "Durable changes that wait to be written while the disk hangs",
         size(journal.BACKLOG_BYTES_MAX),
         "The node rewrites its whole journal when the disk recovers.",
     ),
@@ -96,12 +96,12 @@ CONFIGURATION: Final = (
         "The change is refused. Copy the file to all nodes and reload instead.",
     ),
     Limit(
-        "Time for all nodes to check an applied file, and again to write it",
+        "Time that the nodes get for each phase of `aisctl config apply` (checking the file, and writing it)",
         seconds(distribution.APPLY_TIMEOUT),
-        "The command names the slow nodes. A committed change is still completed.",
+        "The command names the slow nodes. If the change was already committed, the nodes still complete it.",
     ),
     Limit(
-        "Errors, warnings and changed keys that a node reports",
+        "Errors, warnings and changed keys that a node lists when it checks a file",
         f"{distribution.REPORT_LINES_MAX} each",
         "The rest are only counted.",
     ),
@@ -149,7 +149,7 @@ FAILOVER: Final = (
     Limit(
         "Stored administrative state, such as stopped services",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
-        "A starting node does not restore the state.",
+        "A node that starts does not restore the administrative state.",
     ),
     Limit(
         "History of failovers and fencing",
@@ -243,7 +243,7 @@ CMAP: Final = (
     ),
     Limit("Iterations per client", count(daemon.CMAP_ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
     Limit(
-        "Tracks",
+        "Tracks (subscriptions to changes of keys)",
         f"{daemon.CMAP_TRACKS_PER_CLIENT_MAX} per client, {count(daemon.CMAP_TRACKS_MAX)} per node",
         NO_RESOURCES,
     ),
@@ -291,7 +291,7 @@ TOOLS: Final = (
     Limit(
         "Program names in the labels of metrics",
         count(metrics.PROGRAMS_MAX),
-        "Further programs are counted together.",
+        "Further programs share the label `(others)`.",
     ),
 )
 

@@ -102,7 +102,8 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.token_hold_cancel_{direction:tx,rx}",
-        "HOLD CANCEL messages sent and received; a member of an idle ring sends one to request the token",
+        "HOLD CANCEL messages sent and received; a node sends this message to request the token while the"
+        " ring is idle",
         "totem_hold_cancels_total",
     ),
     Statistic(
@@ -155,14 +156,13 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.avg_backlog_calc",
-        "mean number of frames waiting to be sent when the token arrived, over the last 100 rotations"
-        " (u32)",
+        "mean number of frames waiting to be sent when the token arrived, over the last 100 rotations (u32)",
         "totem_backlog_frames",
     ),
     Statistic(
         "stats.srp.token_hold_us_below_{le=N}",
-        "* histogram of the microseconds for which this node held the token; deliberate holds on an idle"
-        " ring are not counted",
+        "* histogram of the microseconds for which this node held the token; the time for which an idle "
+        "node deliberately keeps the token is excluded",
         "totem_token_hold_seconds",
         MICRO,
     ),
@@ -186,7 +186,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.surveys",
-        "* memberships that were formed after a test of which nodes can reach each other",
+        "* memberships that were formed after the nodes had tested which of them can reach each other",
         "totem_surveys_total",
     ),
     Statistic(
@@ -388,7 +388,7 @@ STATISTICS: Final = (
     Statistic("stats.gc.us_each_sum", "* sum of the garbage collection times"),
     Statistic(
         "stats.gc.not_after_token",
-        "* garbage collections that had to run at once, instead of right after the token was forwarded",
+        "* garbage collections that could not wait until this node had passed the token on",
         "gc_not_after_token_total",
     ),
     Statistic("stats.ipcs.global.active", "open client connections", "connections"),
@@ -608,7 +608,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.durable.waits_for_nodes",
-        "* 1 while durable state is waiting for nodes that may have newer data",
+        "* 1 while durable state is unavailable because absent nodes may have newer data",
         "durable_waits_for_nodes",
     ),
     Statistic(
@@ -618,7 +618,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.durable.changes_unsaved",
-        "* durable changes that clients are waiting for, because they are not committed yet",
+        "* uncommitted durable changes that clients are waiting for",
         "durable_unsaved_changes",
     ),
     Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),
