@@ -269,8 +269,8 @@ class Amf(Service):
             self._supervisor.on_guard_resumed(event)
             self._fitness.on_guard_ready()
         elif isinstance(event, Clean):
-            # Start the fitness probes first. The next call begins the search for strays, and this node can be
-            # assigned work as soon as that search ends.
+            # Start the fitness probes before `on_guard_clean` begins the search for strays, because this node
+            # can be assigned work as soon as that search ends.
             self._fitness.on_guard_ready()
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
@@ -322,7 +322,8 @@ class Amf(Service):
             self._on_report_across_mismatch(sender, codec.decode(function, data))
         if not self.status.participates:
             if same_file and is_present:
-                # The sender has switched to this node's amf.conf, so a new ring may end the mismatch.
+                # This node is mismatched, but a participating member now has the same amf.conf. Force a new
+                # ring, in which the members compare their digests again and the mismatch may end.
                 self.sync.request_comparison()
         elif same_file:
             self._on_own_file_message(sender, codec.decode(function, data), time)
@@ -366,8 +367,8 @@ class Amf(Service):
     def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:
         """Handle `NodeIdle` or `NodeLeaving` when the sender or this node is mismatched.
 
-        Only `NodeLeaving` has an effect, and is passed to the ledger. It refers to no entity by number, so it
-        is valid under any amf.conf.
+        `NodeIdle` is ignored. `NodeLeaving` is passed to the ledger: it contains no unit or group numbers,
+        which depend on amf.conf, so it means the same on nodes whose files differ.
         """
         if isinstance(message, NodeLeaving) and message.ring == self.status.ring_seq:
             self._ledger.leave(sender, Use.SERVICES)
@@ -527,7 +528,8 @@ class Amf(Service):
         self._fitness.report_all()
         if status.synchronised:
             if not (table.may_assign and has_all_hellos):
-                # The reload may have dropped this node's hello, for which the coordinator may be waiting.
+                # The coordinator may still be waiting for this node's hello. If the hello was in flight, it
+                # carries the old digest and will be dropped, so send it again.
                 supervisor.send_hello()
             self._attributes.resend()
             # The scheduler runs only when a message is delivered, so send an empty one. Its digest also shows
@@ -618,7 +620,8 @@ class Amf(Service):
         if status.participates:
             self._maintenance.send_newer_admin_state()
         require_confirmations_again(self.table)
-        # Snapshots omit the trouble reports, so the table drops them and the units send them again.
+        # A table snapshot omits the trouble reports. To keep the tables equal, every node clears them, even
+        # if it has kept its own table, and the units send them again.
         self.table.troubles.clear()
         self.local.resend_reports()
 

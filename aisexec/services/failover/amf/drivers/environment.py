@@ -41,15 +41,15 @@ class Host:
     notifier: AgentNotifier
     mode: Mode = Mode.STOP
     is_supervising: bool = False
-    """True if the mode is HOLD and units are allowed to monitor and restart the components they hold.
+    """True if the mode is HOLD, but units may still check their running components and restart failed ones.
 
-    The guard still enforces the lease.
+    The guard still stops those components when the lease expires.
     """
     is_back_late: bool = False
-    """True if the daemon has restarted after a long absence. It is reset when the mode becomes RUN.
+    """True if the guard had been without a daemon for HANDOVER_TIMEOUT or longer when this daemon started.
 
-    While it is set, nothing is restarted in place. During the absence, an operator might have stopped the
-    services by hand and confirmed that the node is off.
+    In that time, an operator might have stopped the services by hand and confirmed that the node is off.
+    Units in HOLD mode therefore restart no failed component. The flag is reset when the mode becomes RUN.
     """
     recorded_primaries: set[int] = field(default_factory=set)
     """The groups whose replica record names this node as the primary and is stored on enough disks.
@@ -82,7 +82,8 @@ class Fault(NamedTuple):
 class UnitEnvironment:
     """The state that the drivers of one unit share.
 
-    A reload replaces the `unit` field. If the reload removes the unit, the reload replaces `host` instead.
+    A reload sets `unit` to the unit's definition in the new amf.conf. A unit that the new file lacks keeps
+    its old definition, and gets a copy of `host` with the old table, in which its unit number is still valid.
     """
 
     unit: Unit

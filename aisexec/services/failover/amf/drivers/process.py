@@ -27,7 +27,10 @@ REGISTRATION_POLL_INTERVAL: Final = 0.05
 
 
 class ProcessDriver:
-    """Starts, checks and stops a unit's command-controlled components and cleanup commands."""
+    """Starts, checks and stops those components of a unit that are controlled by commands.
+
+    It also handles `Kind.CLEANUP` components, which are only a command that runs when the unit stops.
+    """
 
     def __init__(self, env: UnitEnvironment) -> None:
         self._env = env
@@ -61,7 +64,7 @@ class ProcessDriver:
     def stop(self, component: Component) -> Steps:
         """Run a component's stop commands, then have the guard kill whatever is left of it."""
         self._unwatch(component)
-        if component.kind is not Kind.CLEANUP:  # the guard itself runs a cleanup step's command
+        if component.kind is not Kind.CLEANUP:  # for CLEANUP, the guard runs the command in the stop below
             yield from self._run_stop_commands(component)
         return (yield from self._stop_by_guard(component, self.effective(component).times))
 
@@ -76,7 +79,7 @@ class ProcessDriver:
     def stop_command(self, component: Component) -> Command:
         """Return the component's cleanup command, or its terminate command if it has no cleanup command.
 
-        Call this only for a component that has one of them, as a non-zero `command_timeout` shows.
+        The component must have one of the two. That is the case if `command_timeout(component)` is not 0.
         """
         return self._command(component, component.cleanup or component.terminate)
 

@@ -43,7 +43,8 @@ class ProgramDriver(ProcessDriver):
             command = self.stop_command(component)
             result = yield from self._env.run(component, command, component.times.terminate)
             if not (result.status or result.timed_out):
-                # The first run may have succeeded only because it found something to stop, so run it again.
+                # The first run may have found something to stop. A second run shows whether the stop command
+                # also succeeds when nothing runs.
                 result = yield from self._env.run(component, command, component.times.terminate)
             if result.timed_out:
                 return "its stop command, which runs before each start, timed out"
@@ -82,8 +83,8 @@ class ProgramDriver(ProcessDriver):
         self._unwatch(component)
         times, context = component.times, self._env.host.context
         if not (yield from self._run_stop_commands(component)):
-            # The stop command has failed. The guard repeats it and then kills the program. The command may
-            # have been hanging on that program, so a second attempt can succeed.
+            # The stop command has failed. `_stop_by_guard` repeats it and then kills the program. If that
+            # stop fails too, try once more: the command may have hung on the program, which is now dead.
             problem = yield from self._stop_by_guard(component, times)
             return problem and (yield from self._stop_by_guard(component, times))
         # The stop command has succeeded. The guard must not repeat it, because a second request to stop makes
@@ -93,8 +94,8 @@ class ProgramDriver(ProcessDriver):
         problem = yield from self._stop_by_guard(component, times, asked=True)
         if not problem and context.now < deadline:
             return ""
-        # The program had to be killed. It may have created its workload after the stop command ran, so the
-        # guard runs that command once more.
+        # The program did not exit in time and had to be killed. It may have created its workload (such as a
+        # container) after the stop command ran, so give that command back to the guard to run once more.
         yield from self.take_over(component)
         return (yield from self._stop_by_guard(component, times))
 

@@ -47,7 +47,10 @@ class Registry:
         self.invocations: dict[int, int] = {}
         """The client that has to answer each outstanding callback, by invocation number."""
         self.quiescing: dict[int, int] = {}
-        """For each QUIESCING callback, the number of the request that waits for saAmfCSIQuiescingComplete."""
+        """Maps a QUIESCING callback's invocation number to the request number under which its unit waits.
+
+        The wait ends when the component calls saAmfCSIQuiescingComplete.
+        """
         self.on_proxied_stopped: Callable[[str], None] = lambda component: None
         """Called with a component's name after its proxy has stopped it. The component stays registered."""
 

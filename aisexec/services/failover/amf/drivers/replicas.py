@@ -71,8 +71,8 @@ def notification_variables(
     actor, operation = table.cluster.units[message.unit], message.operation
     lists = _lists(table, unit, component, operation, actor.node)
     if not message.after and has_failed and actor.number == unit.number:
-        # The PostgreSQL agent PAF repairs a crashed instance only if the notification looks like a recovery.
-        # Without that repair it can neither demote nor stop the instance.
+        # The PostgreSQL agent PAF cannot demote or stop a crashed server until it has repaired it. It does so
+        # only if the notification looks like a recovery: demote and promote, or stop and start, on one node.
         if operation == "demote":
             lists |= {"promote": [unit.node], "promoted": _including(lists["promoted"], unit.node)}
         elif operation == "stop" and component.promotes:
@@ -89,7 +89,7 @@ def notification_variables(
 def nodes_with_role(table: Table, unit: Unit, role: HaState, *, confirmed: bool = True) -> list[str]:
     """Return the nodes whose unit in the same group as `unit` has `role`.
 
-    Roles that have not been confirmed yet are included only if `confirmed` is False.
+    With `confirmed` False, also include units that were assigned `role` but have not yet confirmed it.
     """
     cluster = table.cluster
     instances = cluster.groups[unit.group].instances

@@ -34,7 +34,7 @@ class SerialActions:
         self._queues: dict[str, deque[_Request]] = {}
         """The requests of each OCF resource, by component name. The guard is executing the first."""
         self._executing: dict[int, deque[_Request]] = {}
-        """The queue of each request that the guard is executing, by request number."""
+        """Maps the number of each request that the guard is executing to the queue that the request heads."""
 
     def __getattr__(self, name: str) -> Any:
         """Pass the requests that never run an agent straight to the guard."""

@@ -9,21 +9,21 @@ from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 
 UNIT_NOT_RUNNING: Final = (3, 4)
-"""The exit statuses of `systemctl is-active` for a unit that is inactive or does not exist."""
+"""The exit statuses of `systemctl is-active` for a systemd unit that is inactive or does not exist."""
 
 SHOW_ACTIVE_STATE: Final = ("systemctl", "show", "--property=ActiveState", "--value")
 
 SHOW_LOAD_STATE: Final = ("systemctl", "show", "--property=LoadState", "--value")
 
 MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
-"""The values of LoadState in which a unit cannot be started, with their descriptions."""
+"""The values of LoadState in which a systemd unit cannot be started, with their descriptions."""
 
 STOPPED_STATES: Final = ("inactive", "failed")
-"""The values of ActiveState in which a unit neither runs nor is about to."""
+"""The values of ActiveState in which a systemd unit neither runs nor is about to."""
 
 
 def is_systemd_check(argv: tuple[str, ...]) -> bool:
-    """Return True if a check command only asks systemd whether a unit is active."""
+    """Return True if a check command only asks systemd whether a systemd unit is active."""
     return argv[:2] == ("systemctl", "is-active")
 
 

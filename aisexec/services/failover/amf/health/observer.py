@@ -71,13 +71,15 @@ class Observer:
         context, ledger, status = self._context, self._ledger, self._status
         members = {context.nodeid, *context.members}
         nodes = {*context.options.addresses, *status.table.nodes, *members}
-        if context.options.learns_nodes:  # after a restart, only the ledger knows of the absent nodes
+        # Without a nodelist, the daemon learns of nodes as they join. After it has restarted, only the ledger
+        # still knows of those that are absent.
+        if context.options.learns_nodes:
             nodes |= {*context.options.learned, *ledger.decision.awaited(Use.ALL)} - {0}
         names = {nodeid: ledger.fences.name_of(nodeid) for nodeid in nodes}
         names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
         is_synchronised = status.synchronised and not self.is_ring_lost
-        # While the ledger is still deciding, it has no term even if the ring has quorum. That short period
-        # must not be reported as a loss of quorum.
+        # A ring without a term is reported as having no quorum. A new ring has no term until the ledger has
+        # decided on one, so count that short period as having a term, to avoid a false report.
         has_term = context.quorate and (ledger.decision.is_deciding or ledger.decision.term is not None)
         is_unfenced_pair = ledger.fences.is_two_node and not ledger.decision.requires_fence
         takes_over_by_time = is_unfenced_pair and ledger.decision.may_be_replaced(Use.SERVICES)
@@ -120,8 +122,8 @@ class Observer:
     def release_of(self, nodeid: int) -> Release:
         """Return what a takeover from a node waits for, or would wait for if the node were lost."""
         table, ledger = self._status.table, self._ledger
-        # A node in maintenance is released only by an operator. Check the table for that first: a node
-        # without a quorum provider runs no ledger, so this node's ledger does not learn of its maintenance.
+        # Only an operator can release a node that is in maintenance. Ask the table before the ledger: if
+        # `nodeid` has no quorum provider, it runs no ledger, and only the table records its maintenance.
         if ledger.has_provider and table.is_in_maintenance(nodeid):
             return Release.OPERATOR
         return ledger.explain.release_of(nodeid)

@@ -129,8 +129,9 @@ class _Service:
         """Return the verdict for a service that waits for an absent node, or None if it does not.
 
         `nodes` are the nodes on which the service might be running. If this partition is allowed to run the
-        service, only those nodes count. Otherwise the service waits until every absent node is released,
-        regardless of where it ran last (the ledger's rule START).
+        service (`Table.permits`), the service waits only until the absent ones among `nodes` are released.
+        Otherwise it waits until every absent node is released, wherever it ran last (the ledger's rule
+        START).
         """
         absences = self.view.absences
         suspects = [one for one in nodes if one in absences and absences[one].awaited]
@@ -166,8 +167,8 @@ class _Service:
         if verdict is not None and verdict.state is Health.UNKNOWN:
             return verdict
         if verdict is not None and nodes.isdisjoint(table.present | table.mismatched):
-            # The nodes that may have run the service are released, but its start waits for another absent
-            # node.
+            # All of `nodes` are absent and released, so the service is known not to run. It cannot start yet,
+            # because some other absent node has not been released.
             return self._stopped_on_purpose() or verdict
         return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
 

@@ -52,9 +52,9 @@ def _own_problem(table: Table, unit: Unit) -> str:
     if problem := table.fitness.get(unit.number, FIT).reason:
         return problem
     trouble = table.troubles.get(unit.number)
-    # Replicas and SA-aware units run even as standbys, so any trouble counts for them. Other units run
-    # nothing until they take over. For those, trouble without `has_failed` or `is_unknown` is a past restart
-    # loop, which does not prevent a start.
+    # Replicas and SA-aware units run even as standbys, so any trouble is an obstacle to their takeover. Other
+    # units run nothing as standbys. Their trouble is an obstacle only if `has_failed` or `is_unknown` is set;
+    # otherwise it is a past restart loop, which does not prevent a start.
     if trouble and (trouble.has_failed or trouble.is_unknown or unit.replica or unit.is_sa_aware):
         return trouble.reason
     if unit.replica is None:
