@@ -32,7 +32,7 @@ class Go(NamedTuple):
 
     ring: int
     claim: int
-    """A value of `ledger.messages.Claim`: nothing, everything, or only what is already active here."""
+    """A value of `ledger.decision.Claim`: nothing, everything, or only what the members already hold."""
 
 
 class EnterPhase(NamedTuple):
@@ -67,14 +67,17 @@ class Keep(NamedTuple):
 
 
 class Continue(NamedTuple):
-    """An empty message, whose delivery lets every node schedule the next batch of groups."""
+    """An empty message that makes every node run the scheduler.
+
+    The scheduler runs only when a message is delivered, and places a limited number of groups each time.
+    """
 
 
 # A node's reports about itself.
 
 
 class Hello(NamedTuple):
-    """A node's first message in a ring, which says whether the table covers everything that runs on it."""
+    """A node's first message in a ring. It says whether the table shows everything that the node runs."""
 
     ring: int
     """The low 32 bits of the ring's sequence number."""
@@ -140,7 +143,11 @@ class RenewLease(NamedTuple):
 
 
 class LeaseConfirmed(NamedTuple):
-    """The services of node `nodeid` are bound by a lease again after maintenance."""
+    """Node `nodeid` has left maintenance, and its guard enforces the lease again.
+
+    Services run without a lease during maintenance. Until this message arrives, other nodes therefore must
+    not take them over after a timeout.
+    """
 
     ring: int
     nodeid: int
@@ -158,7 +165,7 @@ class MismatchIdle(NamedTuple):
 
 
 class ReloadApplied(NamedTuple):
-    """The sender has loaded this amf.conf and has stopped every unit that earlier reloads removed."""
+    """The sender has loaded the amf.conf with this message's digest, and runs nothing removed from it."""
 
 
 class OrphansStopped(NamedTuple):
@@ -419,7 +426,7 @@ class EntryKind(IntEnum):
 
 
 class SnapshotEntry(NamedTuple):
-    """One record of a table snapshot. Only codec.py interprets the fields, which depend on `kind`."""
+    """One entry of a table snapshot. Only codec.py interprets the fields, which depend on `kind`."""
 
     kind: EntryKind
     unit: int = 0

@@ -1,4 +1,4 @@
-"""All units on this node. The rest of AMF uses the runner package only through this module."""
+"""All units on this node: `LocalUnits` passes requests and events to their runners."""
 
 from __future__ import annotations
 
@@ -144,9 +144,12 @@ class LocalUnits:
     def runs_only(self, is_named: Callable[[LocalUnit], bool] = lambda unit: True) -> bool:
         """Return True if everything that might be running here belongs to a unit that `is_named` accepts.
 
-        The node must pass this test before it tells the cluster that something has stopped. The result is
-        False while a component that was removed from amf.conf is still running, because no message can refer
-        to such a component. A stray, or a component that is still being probed, counts as part of its unit.
+        Before the node tells the cluster that something has stopped, it calls this with an `is_named` that
+        accepts the units that may still run. A stray, or a component that is being probed as a possible
+        stray, is treated as part of its unit.
+
+        The result is always False while a component that was removed from amf.conf is still running, because
+        no message can tell the cluster about such a component.
         """
         if not self.is_known or self.is_stopping_removed:
             return False
@@ -172,7 +175,7 @@ class LocalUnits:
 
     @property
     def _has_removed_strays(self) -> bool:
-        """True while a stray might be running and a reload has removed its component from this node."""
+        """True while a component that a reload has removed from this node might be running as a stray."""
         if not self.strays.may_exist:
             return False
         units = self.neighbours.units.values()
@@ -216,7 +219,8 @@ class LocalUnits:
     def running_units(self) -> list[RunningUnit]:
         """The units to list in a `NodeRunning` message.
 
-        Units without a fixed node are left out, because they report their registrations separately.
+        Units for which amf.conf names no node are left out. Their components are started externally, and are
+        reported in `ComponentPresence` messages when they register.
         """
         strays = (number for number, unit in self.neighbours.units.items() if unit.has_stuck_stray)
         found = {unit: RunningUnit(unit, standby=False, complete=False) for unit in strays}
@@ -303,12 +307,13 @@ class LocalUnits:
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
         if self._orphans:
-            # An orphan might be a configured unit that still runs under its old name. The units that the
-            # guard did not list must therefore not start yet.
+            # A unit that amf.conf has renamed still runs under its old name, so its components look like
+            # orphans. Any unit that the guard did not list might be such a unit, and must therefore not start
+            # yet. `neighbours.new` holds units back.
             units = self.neighbours.units.items()
             self.neighbours.new |= {unit.config.name for number, unit in units if number not in by_unit}
-            # An orphan might have been removed from a unit that still exists. Hold that unit back too, so
-            # that it is not reported as stopped while the orphan is still running.
+            # An orphan might also be a component that was removed from a unit that is still in amf.conf. Hold
+            # that unit back too, so that it is not reported as stopped while the orphan is still running.
             names_here = (unit.config.name for _, unit in units)
             self.neighbours.new |= {name for name in names_here if name.partition(",")[2] in orphaned}
 
@@ -387,7 +392,11 @@ class LocalUnits:
     # Events that the units emit.
 
     def _on_report(self, message: AmfMessage) -> None:
-        """Send a unit's report and count restarts. Mark the node as failed if too many units have failed."""
+        """Send a unit's report, and count restarts.
+
+        `UnitFailed` says that the unit has stopped, so it is deferred while part of the unit might still run.
+        If this node has exceeded its limit of failovers, the message also marks the node as failed.
+        """
         if isinstance(message, UnitFailed) and self._may_have_remains(self.neighbours.units[message.unit]):
             self._owes_failures = True
             return
@@ -430,15 +439,16 @@ class LocalUnits:
                 self._send(OrphansStopped(instance))
 
     def _is_no_orphan_of(self, instance: int, unit: LocalUnit) -> bool:
-        """Return True if the unit does not prevent this node from sending `OrphansStopped` for the instance.
+        """Return True if this node may send `OrphansStopped` for the instance although the unit might run.
 
         That message lets other nodes take the instance over, so the result is False in two cases:
 
-        * The unit runs with an old configuration. The reload might have moved one of its components into the
-          instance.
+        * The unit still runs with its configuration from before the reload. One of its running components
+          might belong to the instance in the new amf.conf.
 
         * The unit might be active for the instance without an ACTIVE assignment. That can happen if a reload
-          has renamed the node, or has put a unit back on this node that was re-adopted or has a stray.
+          has renamed the node. It can also happen if a reload has put the unit back on this node, and the
+          unit has a stray or was re-adopted after a daemon restart.
         """
         if unit.runs_outdated:
             return False

@@ -76,7 +76,11 @@ class NodeFitness:
         return {one.systemd_unit for unit in units for one in unit.components} - {""}
 
     def on_guard_ready(self) -> None:
-        """Start all probes, or restart them, because the guard has none of this daemon's earlier requests."""
+        """Start or restart all probes.
+
+        A guard that has just become ready has none of the commands and link watches that were requested
+        before.
+        """
         self._is_guard_ready = True
         for probe in self._probes.values():
             probe.start()
@@ -131,8 +135,9 @@ class NodeFitness:
         local = self._neighbours.units[unit.number]
         for one in unit.components:
             # A systemd unit keeps running after its file has been removed, so a missing file matters only if
-            # the systemd unit is not running. `is_complete` is not enough to decide that, because it also
-            # counts a component that is starting or stopping (`subject`), which might never have run.
+            # the systemd unit is not running. `is_complete` alone does not show that it runs: `is_complete`
+            # treats the component that is being started or stopped (`subject`) as running, although that
+            # component might never have run.
             runs = local.is_complete and (local.subject is None or local.subject.name != one.name)
             if not runs and (state := self._missing.states.get(one.systemd_unit)):
                 return Fitness(Shortfall.NOT_INSTALLED, 0, f"{one.systemd_unit} {MISSING_STATES[state]}")

@@ -96,9 +96,9 @@ class Probe:
 
     def _count(self, problem: str) -> None:
         check, self._is_due = self._check, False
-        # `fall` protects a running service from a spurious failure. If no service that uses the check runs
-        # here, a failed first result or a dead link sets the verdict at once. Otherwise a service could start
-        # here while the failures are still being counted.
+        # Waiting for `fall` failures in a row protects a running service from a spurious failure. If no
+        # service that uses the check runs here, the wait would only let one start on a failing node. In that
+        # case, a failed first result or a dead link sets the verdict at once.
         is_first = self.problem is None
         is_urgent = (is_first or not check.argv) and not self._is_serving() if problem else is_first
         self._streak = 0 if bool(problem) == bool(self.problem) else self._streak + 1
@@ -119,7 +119,7 @@ class MissingUnits:
         self._host = host
         self._on_result = on_result
         self.states: dict[str, str] = {}
-        """The LoadState of each unit that cannot be started."""
+        """The LoadState of each systemd unit that is missing or masked, by name."""
         self._timer = 0
 
     def query(self, units: Iterable[str]) -> None:
@@ -133,7 +133,7 @@ class MissingUnits:
 
     def _on_states(self, batch: list[str], result: Ran) -> None:
         states = result.output.split()
-        # Any other result means that systemd did not answer, so the known states are kept.
+        # If the command failed or its output is incomplete, systemd did not answer. Keep the known states.
         if result.status == 0 and len(states) == len(batch):
             for name, state in zip(batch, states, strict=True):
                 self.states.pop(name, None)

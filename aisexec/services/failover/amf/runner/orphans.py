@@ -42,7 +42,8 @@ class Orphans:
         if not isinstance(event, Stopped):  # the retry timer
             self._stop(component)
         elif event.problem:
-            # As in `UnitSteps.stop`, a busy file system is no reason to fence the node.
+            # A component in `_unstoppable` gets the node fenced. As in `UnitSteps.stop`, mounts are exempt,
+            # because even an open shell can keep a file system busy.
             if short_name(component) != "mount":
                 self._unstoppable.add(component)
             self._host.dispatcher.call_later(partial(self._on_event, component), STOP_RETRY_INTERVAL)

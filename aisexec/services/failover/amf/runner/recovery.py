@@ -59,7 +59,7 @@ class RestartLoop:
         self._failed_at, self.reason = now, reason
 
     def seconds_left(self, now: float) -> float:
-        """Return the seconds until the loop counts as ended if nothing fails again, or 0 without a loop."""
+        """Return how many more seconds without a failure will end the restart loop, or 0 if there is none."""
         return max(0.0, self._ends_at - now)
 
 

@@ -126,7 +126,12 @@ class Strays:
         return stray is not None
 
     def on_guard_stopped_all(self) -> None:
-        """Set local timeouts for the running commands, because a guard that has died never answers them."""
+        """Handle the guard's report that it has stopped everything.
+
+        The report may come from a new guard, which never answers the commands sent to the one that died.
+        Those commands therefore get a timeout in this daemon. The guard is also told again which strays could
+        not be stopped.
+        """
         for number, timeout in self._unanswered.items():
             self._host.dispatcher.set_timeout(number, timeout)
         for name in sorted(self.stuck):
@@ -182,7 +187,7 @@ class Strays:
         self._host.dispatcher.call_later(partial(self._on_event, stray), STOP_RETRY_INTERVAL)
 
     def _run(self, handler: Handler, name: str, command: Command, timeout: float) -> None:
-        """Run a one-off command through the guard. It needs no lease, and the guard does not track it."""
+        """Run a one-off command through the guard. It needs no lease, and processes it leaves are killed."""
         command = command._replace(leased=False, ending=(), keeps=False, last=False)
 
         def on_answer(event: Any) -> None:

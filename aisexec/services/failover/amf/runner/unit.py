@@ -120,8 +120,9 @@ class UnitRunner:
         if self._env.host.mode is Mode.STOP and unit.has_busy_dependents:
             return None
         if follows_table and unit.running and not unit.is_assigned_active and unit.has_active_followers:
-            # Wait for the units that run `with` and `after` this one to stop. The scheduler normally stops
-            # them first, but not when it resolves a conflict, or stops only one of several copies.
+            # This unit is no longer assigned as active. Before it stops, wait for the local units that are
+            # configured both `with` and `after` it. The scheduler normally stops those units first, but not
+            # when it resolves a conflict, or stops only one of several copies of this service.
             return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         if unit.is_available and unit.is_winding_down:
             steps.withdraw()
@@ -201,7 +202,8 @@ class UnitRunner:
     def on_guard_resumed(self, held: Mapping[str, Held]) -> None:
         """Adopt this unit's components that the guard kept running during a daemon restart."""
         unit = self.unit
-        # The unit counts as available, so that its dependents keep running while it is re-adopted.
+        # Mark the unit as available at once, so that the units that depend on it keep running while its
+        # components are re-adopted.
         unit.is_available = True
         for component in unit.components:
             if component.name not in held:
@@ -264,8 +266,9 @@ class UnitRunner:
         elif isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
-                # The table records a fault only for a unit that had an assignment, and this one had none.
-                # Nothing in the table bars the unit, so delay its next start here instead.
+                # The unit has failed too often for an automatic repair, so a fault in the table should keep
+                # it from starting. But the table records a fault only for a unit that had an assignment, and
+                # this one had none. Delay its next start locally instead.
                 unit.start_delay = unit.retry_delay
             self._schedule_retry()
             self.reconcile()
