@@ -129,13 +129,13 @@ class AmfEntry(NamedTuple):
 AMF_OP = Layout(AmfOp, align=0)
 AMF_ENTRY = Layout(AmfEntry, align=0)
 
-# Values of `detail` in CONTINUE.
+# Several message types share the function CONTINUE. These values of `detail` tell them apart.
 _HELLO, _LEASE_CONFIRMED, _MISMATCH_IDLE, _RELOAD_APPLIED, _FAILBACK_DUE = 1, 2, 3, 4, 5
 _REPLICA_REPORT = 24
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
-# Flags of a hello, in `unit`.
+# Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
 _HELLO_CAPABILITIES, _TRACKS_CONFLICTS = 1 | 16 | 32, 1

@@ -24,7 +24,8 @@ def restart_obstacle(local: LocalUnits, takeover: Takeover, *, in_maintenance: b
         # dlm_controld would exit while it still has lockspaces, and the node would then have to be fenced.
         return "DLM cannot run without the daemon. Choose a time at which they may stop"
     if in_maintenance:
-        # Maintenance normally suspends the lease. If a lease still applies, the guard enforces it.
+        # Maintenance normally suspends the lease, so the services can outlast the daemon. Leaving them
+        # running is safe even if a lease still applies, because the guard stops them when it expires.
         return ""
     advice = "To keep them running, first run: aisctl maintenance on"
     if local.host.context.map.text(SELF_FENCE_KEY) == "yes":

@@ -69,7 +69,8 @@ class ServiceLease:
     def _runs_services(self) -> bool:
         """True if services might be running here.
 
-        The search for strays also makes the node busy, but it needs no lease and so does not count.
+        `is_busy` alone does not show that, because it is also true during the search for strays, which needs
+        no lease.
         """
         return self._local.is_busy and self._local.strays.is_search_finished
 
@@ -78,8 +79,8 @@ class ServiceLease:
         """True if the lease is to be renewed for services that an earlier daemon started.
 
         The table must show those services, and the ledger must allow this node to hold them. The renewal
-        cannot wait until re-adoption has ended: re-adoption needs a `Go`, and another member can delay the
-        `Go` for longer than the lease lasts.
+        cannot wait until re-adoption has ended. Re-adoption ends only after the coordinator's `Go` message
+        has allowed the partition to run services, and another member can delay `Go` until the lease is over.
         """
         readoption, local = self._readoption, self._local
         if not (readoption.is_pending and local.host.mode is Mode.HOLD and self._status.is_ready):
@@ -88,10 +89,11 @@ class ServiceLease:
 
     @property
     def _may_wait_after_pause(self) -> bool:
-        """True if the services are allowed to stay frozen after a pause while this node renews its lease.
+        """True if the services may wait for a new lease after a pause of the machine has let it expire.
 
-        A node with a watchdog never waits. The watchdog would reset it, and the other nodes can take over
-        after the reset time without fencing it.
+        The guard keeps them frozen during the wait (see pause_recovery.py). A node with a watchdog never
+        waits: the watchdog resets a node whose services outlast the lease, and the other nodes rely on that
+        reset to take over without fencing.
         """
         return self._local.is_busy and not (self._readoption.is_pending or self._takeover.has_watchdog)
 
@@ -127,10 +129,10 @@ class ServiceLease:
     def _limit_inherited_lease(self) -> None:
         """End the lease that an earlier daemon gave the guard, unless this daemon renews it in time.
 
-        That lease might be unlimited for a reason that no longer holds. This daemon cannot simply send the
-        guard a deadline: the guard does not report when its lease ends, so the deadline might extend the
-        lease. This method therefore waits until the deadline, and then tells the guard that the lease ends
-        now.
+        The inherited lease might be unlimited for a reason that no longer holds, so it must end by
+        `_inherited_end`. But it might also end sooner, and the guard does not report when. Sending
+        `_inherited_end` to the guard in advance could thus extend the lease. This method therefore waits
+        until that time, and then tells the guard that the lease ends now.
         """
         context, ledger = self._context, self._takeover.ledger
         assert self._inherited_end is not None
@@ -142,8 +144,9 @@ class ServiceLease:
             context.call_later(min(RENEWAL, left), self._limit_inherited_lease)
         else:
             context.machine.programs.lease(context.now)
-            # The guard reports the expiry only if something is running. Nothing might be, for example between
-            # a component's stop and its restart. So tell the units directly to stop restarting.
+            # The guard reports the expiry only if a component is running, and none may be running just now,
+            # for example between a component's stop and its restart. So tell the units directly not to
+            # restart their components.
             self._local.give_up()
 
     def _update_limit(self) -> None:

@@ -62,17 +62,18 @@ class NodeStatus:
     participates: bool = True
     """False while this node's amf.conf differs from the one that the ring has agreed on."""
     all_report: bool = False
-    """True if every participating member reports the services that it holds with `Keep`.
+    """True if every participating member sends `Keep` messages to report which services it holds.
 
-    Release 1.4.0 does not. With such a member, the table's assignments are used instead of the reports.
+    A member of release 1.4.0 sends no such reports. If one is present, the table's assignments are used
+    instead of the reports.
     """
     in_maintenance: bool = False
     """True if this node is in maintenance and every node that could take over knows it."""
     lifecycle: Lifecycle = Lifecycle.STARTING
     awaited: set[int] = field(default_factory=set)
-    """The members that have yet to send a sure hello (see hello.py).
+    """The members that have yet to confirm that the table shows everything that may be active on them.
 
-    No work is assigned until the set is empty.
+    A member confirms that with a "sure" hello (see hello.py). No work is assigned until the set is empty.
     """
 
     def advance(self, event: LifecycleEvent) -> None:

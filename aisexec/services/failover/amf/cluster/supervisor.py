@@ -160,7 +160,7 @@ class Supervisor:
         lease.update()
 
     def _start_and_confirm_lease(self) -> None:
-        """Start the lease if this node has work, and confirm it if maintenance has ended."""
+        """Start the lease if this node has work. After maintenance, tell the others that a lease applies."""
         status = self._status
         self.service_lease.start_if_needed()
         is_steady = not (self.readoption.is_pending or self._local.host.mode is Mode.STOP)
@@ -169,7 +169,10 @@ class Supervisor:
 
     @property
     def may_run_unleased(self) -> bool:
-        """True unless this node's guard is known to enforce a lease or to run nothing."""
+        """True if services might be running here without a lease.
+
+        It is False only if the guard is known to enforce a lease, or is known to run nothing.
+        """
         lease = self.service_lease
         if lease.lease.is_running and not (lease.is_unlimited or self.readoption.is_pending):
             return False
@@ -182,7 +185,8 @@ class Supervisor:
         """
         status = self._status
         if not status.participates:
-            # A mismatched node gets no work, and would ignore the command that ends maintenance.
+            # A mismatched node does not ask, even in maintenance. It gets no work, and it would ignore the
+            # command that ends maintenance, because that command carries the digest of another amf.conf.
             self._takeover.wants_unleased = False
         elif status.table.is_in_maintenance(status.nodeid):
             self._takeover.wants_unleased = True
@@ -190,10 +194,10 @@ class Supervisor:
             self._takeover.wants_unleased = False
 
     def on_start(self) -> None:
-        """Read from the state file whether this node is in maintenance.
+        """Read from the state file whether this node is in maintenance, and so asks to run without a lease.
 
-        The ledger's charter records which nodes run without a lease. If this node started with the default
-        instead, a mere daemon restart would change the charter.
+        The ledger's charter records which nodes run without a lease. If a node in maintenance started with
+        `wants_unleased` False, a mere daemon restart would change the charter.
         """
         self._takeover.wants_unleased = self.maintenance.read()
 
@@ -208,7 +212,8 @@ class Supervisor:
         self._must_report_idle, self._idle_reason = True, reason
 
     def _on_readoption_refused(self) -> None:
-        # A node that is not ready in the table enters mode STOP by itself. A ready one has to be forced.
+        # The services must stop. If the table does not mark this node as ready, `update_mode` now chooses
+        # STOP anyway. If it does, the node reaches STOP only when its assignments are voided.
         if self._status.is_ready:
             self.void_assignments("services could not be re-adopted")
         self.recheck()
@@ -249,7 +254,7 @@ class Supervisor:
         return not self._local.runs_only(lambda unit: is_listed)
 
     def send_hello(self) -> None:
-        """Send this node's hello, after its report of what it holds."""
+        """Send `Keep` for the instances that this node holds, if that is due, and then send its hello."""
         self._report_holdings()
         self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
 
@@ -306,8 +311,8 @@ class Supervisor:
 
     def _report(self, message: NodeIdle | NodeLeaving | NodeRunning) -> None:
         self._report_in_ring = message.ring
-        # The report can make the node eligible for work, so the locks in its state file must reach the table
-        # first.
+        # The report can make this node eligible for work. Its state file may hold administrative settings
+        # that the table lacks, such as an operator's lock on a unit, so those must reach the table first.
         self.maintenance.send_newer_admin_state()
         self._send(message)
 
@@ -368,8 +373,9 @@ class Supervisor:
             self.recheck()
 
     def _on_guard_ready(self) -> None:
-        # Other services of the executive may delay the daemon's exit. A stop request that arrived before the
-        # guard was ready is therefore repeated now, so that no unit starts in the meantime.
+        # A request to stop the daemon may have arrived before the guard was ready. The daemon can still be
+        # running, because other services of the executive may delay its exit. So call `leave` again now, to
+        # keep units from starting before the exit.
         must_stop = not self._status.is_guard_ready and self._status.lifecycle is not Lifecycle.STARTING
         self._status.advance(LifecycleEvent.GUARD_READY)
         if must_stop:
@@ -383,7 +389,8 @@ class Supervisor:
             self._context.machine.programs.leave_running()
             self._send(DaemonRestarting())
             return True
-        # The other nodes need `NodeLeaving` even from an idle node, or they would wait for it and fence it.
+        # With a quorum provider, even an idle node must send `NodeLeaving`. Otherwise the other nodes would
+        # treat it as lost: they would wait for it and fence it.
         is_awaited = self._takeover.ledger.has_provider
         counted_on = status.is_ready or self._local.is_busy or (is_awaited and self._local.is_known)
         if not status.is_leaving:
@@ -398,9 +405,9 @@ class Supervisor:
         in_maintenance = self.maintenance.read()
         if restart_obstacle(self._local, takeover, in_maintenance=in_maintenance):
             return False
-        # If a member is still synchronising, the daemon might exit before `DaemonRestarting` has been sent.
-        # The other nodes would then fence this node. A member's hello shows that it has finished
-        # synchronising.
+        # `DaemonRestarting` keeps the other nodes from fencing this node during the restart. It cannot be
+        # sent while any member is still synchronising, so the daemon might exit without having sent it. A
+        # member's hello shows that this member has finished synchronising.
         is_safe_from_fencing = (
             self.readoption.has_all_hellos or not takeover.ledger.fences.fencing.config.is_configured
         )

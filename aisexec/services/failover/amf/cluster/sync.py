@@ -88,9 +88,9 @@ class TableSync:
             return
         origin = Origin(0, here)
         if self._origin.ring_seq:
-            # The exchange assumes that nodes with the same origin have the same table. Nodes from the same
-            # ring have different tables if they have reloaded differently, so the origin also includes the
-            # digest and the reloads.
+            # An origin names the ring in which a table was last synchronised, and the exchange assumes that
+            # nodes with the same origin have the same table. But nodes from one ring have different tables if
+            # they have reloaded differently, so the digest and the reloads are mixed into the origin.
             origin = Origin(self._origin.ring_seq ^ self._digest ^ self._reloads, min({*trans, here}))
         self._exchange = self._new_exchange(self._ring, origin)
 
@@ -103,7 +103,10 @@ class TableSync:
         self._exchange.on_state(nodeid, message)
 
     def agree(self, current: Set[int]) -> Agreement:
-        """Choose the winning table and amf.conf, and record in the table which members have another file."""
+        """Choose the winning table and amf.conf, and record in the table which members have another file.
+
+        `current` lists the members whose table takes precedence under the rules of release 1.4.0.
+        """
         self._exchange.prefer(current)
         digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
         versions = self._exchange.versions()
@@ -161,7 +164,8 @@ class TableSync:
     def on_reload(self) -> None:
         """Record a reload and its position in the message order.
 
-        Nodes that load a file at different positions have dropped different messages, so their tables differ.
+        A node drops each message whose digest differs from that of its own amf.conf. Nodes that load the same
+        file at different positions therefore drop different messages, and their tables differ.
         """
         self._reloads = zlib.crc32(f"{self._delivered} {self._digest}".encode(), self._reloads)
         self._unconfirmed = set(self._status.table.present) - {self._context.nodeid}

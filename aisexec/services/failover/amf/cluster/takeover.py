@@ -1,7 +1,8 @@
 """Tells the ledger what AMF knows, and releases the assignments of lost nodes when the ledger allows it.
 
-A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them. If some of
-its services take long to stop, `Keep` and `ReleaseUnit` free the faster ones earlier.
+A lost node keeps its assignments until it is known to run nothing. Then `ReleaseNode` frees them. Services
+that stop quickly need not wait for the node's slower ones: `ReleaseUnit` frees their assignments earlier, and
+`Keep` allows this partition to run them.
 """
 
 from __future__ import annotations
@@ -49,9 +50,9 @@ class Takeover:
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
         self._stages, self._digest = (0.0, 0.0), 0
-        """This node's announced stop times (`StopTimes.stages`), and their digest.
+        """This node's announced stop times (`StopTimes.stages`), and their checksum (`StopTimes.digest`).
 
-        While components of an earlier amf.conf might still run here, each stage keeps its longest time.
+        A reload does not lower these times while components of the old amf.conf might still run here.
         """
         self._awaits_outdated = False
         """True while this node's stop times have to allow for components of an earlier amf.conf."""
@@ -123,9 +124,9 @@ class Takeover:
     def _read_own_stop_times(self) -> None:
         """Compute this node's stop times, which must cover everything that runs here.
 
-        While a component of an earlier amf.conf still runs, the times are not lowered. If the digest has
-        changed, it is also announced as 0, which tells the other nodes not to rely on the times of individual
-        services.
+        While a component of an earlier amf.conf still runs, the times are not lowered. If a reload has also
+        changed the stop times of individual units, their checksum (`StopTimes.digest`) is announced as 0
+        during that period. The 0 tells the other nodes to rely only on this node's total time.
         """
         here = self._status.nodeid
         stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
@@ -190,9 +191,9 @@ class Takeover:
         self.count_workload()
 
     def on_reload(self) -> None:
-        """Allow the release messages in flight to be sent again.
+        """Allow `ReleaseNode` and the other release messages to be sent again.
 
-        All nodes drop them because of their old digest.
+        Those in flight carry the digest of the old amf.conf, so all nodes will drop them.
         """
         self._releasing, self._planned_for = set(), None
         self.stop_times.on_reload()

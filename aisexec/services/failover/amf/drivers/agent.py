@@ -29,7 +29,7 @@ class AgentDriver(ProcessDriver):
         self._effective: dict[str, tuple[Component, str, bool, Component]] = {}
         """A cache for `effective`: its three inputs and its result, by component name."""
         self.promoted = ""
-        """The name of the component that is or may be promoted, or an empty string."""
+        """The name of the component that is or might be in the promoted role, or an empty string."""
 
     def effective(self, component: Component) -> Component:
         metadata, promoted = self._metadata.get(component.name, ""), component.name == self.promoted
@@ -100,7 +100,8 @@ class AgentDriver(ProcessDriver):
     def change_role(self, component: Component, operation: str) -> Steps:
         """Promote or demote a replica.
 
-        The replica counts as promoted until a monitor confirms its demotion.
+        `promoted` names the replica from the beginning of either operation until a monitor action has
+        confirmed a demotion.
         """
         timeout = self._timeout(component, operation, ocf.START_TIMEOUT)
         self.promoted = component.name
@@ -138,7 +139,7 @@ class AgentDriver(ProcessDriver):
         """Return the command that stops a leftover resource, which a probe may find after a power failure.
 
         For a replica, the command first runs the agent's notify action, as in a Pacemaker recovery. That lets
-        the agent repair a crashed instance so that it can stop the instance cleanly.
+        the agent repair the crashed resource, so that the stop action can then shut it down cleanly.
         """
         command = self.action_command(component, Action("stop", timeout), keeps=keeps)
         if not (component.promotes and self.is_notified(component)):
