@@ -102,7 +102,8 @@ class Ledger(Service):
     def all_report(self, members: Set[int]) -> bool:
         """Rule REPORT: return True if all these members report the resources that they hold.
 
-        Members of release 1.4.0 do not. Their entries in the services' tables count as their reports.
+        Members of release 1.4.0 send no reports. Such a member is assumed to hold whatever the lock table and
+        AMF's table list for it.
         """
         return members <= self.facts.ring.peers.keys()
 
@@ -113,7 +114,10 @@ class Ledger(Service):
             self._update()
 
     def leave(self, nodeid: int, use: Use) -> None:
-        """Record that a member has given up all resources of this kind. Call it on delivery of the leave."""
+        """Record that a member has given up all resources of this kind.
+
+        The service that manages these resources calls this when it delivers the member's leave message.
+        """
         left = self.facts.ring.left
         left[nodeid] = left.get(nodeid, Use.NONE) | self.release_140.given_up(nodeid, use)
 
@@ -144,8 +148,8 @@ class Ledger(Service):
         if self.context.map.number(RELOADING_KEY):
             return
         wish = settings.configured_charter(self.context)
-        # Keep the longer timeout of the quorum device: a timer that was started before the reload may still
-        # be running.
+        # If a reload shortens the quorum device's timeout, keep the old value: a timer that was started with
+        # the old value may still be running.
         self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
         if not self._has_charter:
             self.facts.memory = self.facts.memory._replace(charters=storage.doubted(self._wish))
@@ -279,8 +283,8 @@ class Ledger(Service):
     def _record_times(self, nodeid: int, times: StopTimes) -> None:
         """Record a node's stop times.
 
-        Without a digest, the longest known stop time is kept, because the node may still run services from an
-        earlier amf.conf.
+        If the new `times` have no digest, they cannot shorten the recorded `stop_ms`, because the node may
+        still run services from an earlier amf.conf.
         """
         if not times.digest and nodeid in self.facts.times:
             times = times._replace(stop_ms=max(times.stop_ms, self.facts.times[nodeid].stop_ms))
@@ -341,8 +345,8 @@ class Ledger(Service):
     def _on_delivered(self, sender: int, ring_seq: int, message: LedgerMessage | None) -> None:
         facts, ring = self.facts, self.facts.ring
         if isinstance(message, Hello):
-            # Every member waits for the sender's stopping clients, because the sender may leave the ring
-            # before they have stopped.
+            # The hello says how long clients may still use locks that they have lost. Every member records
+            # that time itself, because the sender may leave the ring before the time is over.
             self.wait_for_clients(self.context.now + message.stopping_ms / 1000)
         if ring_seq != ring.seq or sender not in ring.members:
             return
@@ -374,8 +378,9 @@ class Ledger(Service):
     def _on_begin_term(self, message: BeginTerm) -> None:
         facts, ring = self.facts, self.facts.ring
         if not ring.is_synchronised:
-            # This node has not synchronised, so it misses a term in which the other members may act. It
-            # forgets its last term, so that it cannot vouch for that term later.
+            # This node has not synchronised, so it misses the new term, in which the other members may act.
+            # It forgets its previous term, because as a witness it would later claim that no term had
+            # followed.
             facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             return
         continues = message.previous == facts.memory.term != NO_TERM
@@ -427,7 +432,7 @@ class Ledger(Service):
         escorts = tuple(nodeid for nodeid in facts.memory.escorts if nodeid in change.members)
         facts.memory, self._unsent = facts.memory._replace(escorts=escorts), []
         self.fences.on_configuration(change)
-        # Subscribers are not notified, because each service stops acting on the configuration change itself.
+        # Subscribers are not notified, because each service stops acting in its own `on_configuration`.
         self.decision = self.release_140.adjusted(self._decide())
         self.fences.update(self.decision)
 

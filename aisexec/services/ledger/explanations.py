@@ -62,7 +62,10 @@ class Explanations:
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
 
     def _lasts(self, decision: Decision) -> bool:
-        """Return True if free locks wait for a node that neither a timeout nor a fence will release."""
+        """Return True if no free lock can be granted until an absent node rejoins or is confirmed off.
+
+        That is so if the node's locks need proof, but the node is in maintenance or has no fence device.
+        """
         services, fences, absences = self._facts.services, self._fences, decision.absences
         awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
         return any(services.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
@@ -139,7 +142,11 @@ class Explanations:
 
     @property
     def can_lift_leases(self) -> bool:
-        """True if the term could commit a new charter, which is required to enter maintenance mode."""
+        """True if the term could commit a new charter now.
+
+        Entering maintenance mode needs such a commit, because only a charter can exempt a node's services
+        from their lease.
+        """
         facts, decision = self._facts, self._fences.decision
         if not self._context.options.votequorum:
             return True
@@ -147,7 +154,11 @@ class Explanations:
         return wanted is not None and changes.may_commit(facts, decision, wanted)
 
     def is_unleased(self, nodeid: int) -> bool:
-        """Return True if a member's services need no lease, or if the member does not use charters."""
+        """Return True if the charters exempt a member's services from the lease, as in maintenance.
+
+        Also return True for a member that uses no charters, such as one of release 1.4.0, so that the command
+        to enter maintenance does not wait for that member.
+        """
         facts = self._facts
         return nodeid not in facts.ring.peers or Use.SERVICES in facts.memory.charters.unleased_for(nodeid)
 
@@ -160,10 +171,10 @@ class Explanations:
         return forecast.quorate and self._facts.memory.charters.is_majority(survivors, with_device=True)
 
     def needed_for_restart(self) -> str:
-        """Name the absent nodes that this node needs to keep its lease across a daemon restart, or return "".
+        """Name the absent nodes if a daemon restart without them would cost this node its lease, else "".
 
-        After a restart, the lease is renewed in time only if the next term continues this one, or has no node
-        to wait for.
+        After a restart, the lease is renewed in time only if the next term continues the current term, or has
+        no absent node to wait for.
         """
         facts, decision, members = self._facts, self._fences.decision, self._facts.ring.members
         if decision.term is None or Use.SERVICES in decision.unleased:
@@ -172,8 +183,9 @@ class Explanations:
         others, has_vote = members - {facts.nodeid}, facts.voted_since <= self._context.now
         if others and all(one.has_most_votes(others, with_device=has_vote) for one in voters):
             return ""
-        # The other members are not enough, so this node must remain a witness through the handover. The
-        # quorum device's vote does not count across a restart, and `wait_for_all` applies again.
+        # The other members are too few witnesses to continue the term, so this node must stay a witness by
+        # handing its memory over to its next daemon. The members must then be a majority without the quorum
+        # device, because the restart interrupts the device's vote. `wait_for_all` also applies again.
         is_witness = self._context.machine.programs.guard_release() != RELEASE_WITHOUT_HANDOVER
         is_witness &= stays_witness(facts.memory.charters, bool(others))
         has_quorum = not (others and self._context.options.quorum.wait_for_all)

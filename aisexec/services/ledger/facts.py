@@ -12,7 +12,7 @@ from aisexec.services.ledger.charter import Charter, Charters, Use
 SERVICE: Final = 13
 
 UNLISTED: Final = 0
-"""A placeholder id for the expected nodes that have never joined a cluster without a nodelist."""
+"""Without a nodelist, a placeholder id for the nodes that `expected_votes` counts but that never joined."""
 
 
 class TermId(NamedTuple):
@@ -72,7 +72,7 @@ class Memory(NamedTuple):
 
     charters: Charters
     has_had_state: bool
-    """False only if the node has never been in a term with its current state directory."""
+    """True if the node may have been in a term since its state directory was created."""
     term: TermId = NO_TERM
     waits: tuple[Wait, ...] = ()
     settled: Use = Use.NONE
@@ -108,12 +108,15 @@ class Status(NamedTuple):
     times: StopTimes = StopTimes()
     has_failed_stop: bool = False
     stored: int = 0
-    """The value of `Ring.changes` whose charters the member has synced to disk.
+    """Acknowledges that the member has synced its charters to disk, by giving their `Ring.changes` number.
 
-    It is 0 while the write is in progress, and while no commit is pending.
+    Only a commit needs this, so it is 0 unless `Charters.is_changing`. It is also 0 during the write.
     """
     obeys: tuple[int, ...] = ()
-    """The indexes in `Charters.each` of the charters that allow everything the member may hold."""
+    """The charters that the member already complies with, as indexes in `Charters.each`.
+
+    A charter is committed only once no member can still hold anything that it forbids.
+    """
 
 
 class Hello(NamedTuple):
@@ -220,7 +223,10 @@ class Facts:
     times: dict[int, StopTimes] = field(default_factory=dict)
     """The stop times that each node has announced. The ledger file keeps the longest time for each node."""
     fenceable: frozenset[int] = frozenset()
-    """The absent nodes that have a fence device, or all of them if this node has no fencing configured."""
+    """The absent nodes for which `fence_required` means that only a fence or other proof releases locks.
+
+    These are the nodes that have a fence device, or all absent nodes if this node has no fencing configured.
+    """
     lineage: int = 0
     """A counter that increases with each new term, unless that term continues this node's own last term."""
     is_quorate: bool = False

@@ -176,8 +176,9 @@ class Fences:
     def confirm_off(self, nodeid: int) -> bool:
         """Accept an operator's confirmation that an absent node is off. Return False if quorum is lacking.
 
-        Without a term, the node could boot and join another partition unnoticed. The confirmation is
-        therefore accepted only if this ring has quorum, or lacks it only because of `wait_for_all`.
+        A ring without a term saves the confirmation for its next term. Until then, the absent node could boot
+        and join another partition unnoticed. The confirmation is therefore accepted only if this ring has
+        quorum, or lacks it only because of `wait_for_all`.
         """
         context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
         if not context.options.votequorum:
@@ -254,8 +255,8 @@ class Fences:
             wait = absence.wait
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
             is_spared = nodeid == UNLISTED or self._facts.services.is_in_maintenance(nodeid)
-            # If the node has no fence device, an attempt only logs that fact. The log line is useful if the
-            # takeover needs proof.
+            # An attempt to fence a node without a fence device only logs that the device is missing. Make
+            # that attempt only if the takeover needs proof, so that the log explains the wait.
             is_useful = nodeid in self._facts.fenceable or absence.needs_proof & ~wait.released
             if is_useful and not (is_fenced or is_spared):
                 # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
@@ -302,7 +303,7 @@ class Fences:
         return self.is_leader(self.name_of(nodeid)), self._facts.services.workload.get(nodeid, 0), -nodeid
 
     def _power_status_candidates(self) -> dict[int, str]:
-        """Return the members whose power status may be queried when the ring is lost.
+        """Return the members whose fence devices may be asked for their power status if the ring breaks.
 
         The result is empty without a term, or if a member has no ledger. Nodes in maintenance are left out.
         """

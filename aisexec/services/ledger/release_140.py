@@ -59,7 +59,11 @@ _TERM_MESSAGE_SIZE: Final = EXEC_HEADER.size + _TERM_MESSAGE.size
 
 _HAS_COMPLETE_TABLES, _KEPT_DEVICE_VOTE, _IS_TWO_NODE, _HAS_OLD_VOTERS = 4, 8, 32, 128
 _FENCE, _FENCE_REQUIRED, _TAKEOVER = 0x100, 0x200, 0x400
-"""Flags in a node's record, above the bits of its unleased uses. `_TAKEOVER` is multiplied by a `Use`."""
+"""The fence policy's bits in the flags field of `_RECORD`.
+
+The field's low byte is the `Use` mask of what the node holds without a lease. The `Use` mask of
+`two_node_takeover` starts at the bit `_TAKEOVER`.
+"""
 
 
 class _Witness(NamedTuple):
@@ -67,7 +71,10 @@ class _Witness(NamedTuple):
     has_complete_tables: bool
     kept_device_vote: bool
     voters: object
-    """A value for comparing the members' voter sets, or None if this member's voters have changed."""
+    """The member's quorum configuration, which is only compared with those of the other members.
+
+    It is None if the member reports that an earlier configuration may still be in force.
+    """
 
 
 def _term_message(function: Function, term: TermId, *numbers: int, tail: bytes = b"") -> bytes:
@@ -111,7 +118,10 @@ class Release140:
         self._witnesses, self._has_term, self._sent = {}, None, None
 
     def adjusted(self, decision: Decision) -> Decision:
-        """Return the decision with the old protocol's term, so that old and new members stay consistent."""
+        """In a mixed ring, adjust the decision to the term that the 1.4.0 protocol has announced.
+
+        Old and new members then use the same term id, and accept the same commands.
+        """
         if not self._witnesses or decision.is_deciding:
             return decision
         if self._has_term is None:
@@ -122,10 +132,10 @@ class Release140:
     def given_up(self, nodeid: int, use: Use) -> Use:
         """Return the uses that a member gives up with a leave message for `use`.
 
-        A 1.4.0 member sends no leave message for a service that it does not use, so it would be fenced during
-        its upgrade. If it can be fenced, it always sends the leave message for locks, and then stops using
-        durable state. That message therefore also stands for durable state, and for services if the node
-        hosts none.
+        A 1.4.0 member sends no leave message for a kind of resource that it does not use. It would thus lack
+        proof for that kind, and be fenced when it stops for its upgrade. But a 1.4.0 member that can be
+        fenced always sends the lock service's leave message, and then stops using durable state. That message
+        therefore also gives up durable state, and AMF's services if the node hosts none.
         """
         if use is not Use.LOCKS or nodeid not in self._context.previous_release:
             return use
@@ -133,10 +143,10 @@ class Release140:
 
     @property
     def leaving(self) -> Set[int]:
-        """The 1.4.0 members that have announced their leave.
+        """The 1.4.0 members that have sent a leave message for any use.
 
-        The lock service needs this set, because a member with no open lock resource may omit its own leave
-        message.
+        Such a member may omit the lock service's leave message if it has no lock resource open. The lock
+        service uses this set to record that these members have given up their locks, too.
         """
         return self._context.previous_release & self._facts.ring.left.keys()
 
@@ -198,8 +208,9 @@ class Release140:
             else:
                 kept_vote = self._witnesses[facts.nodeid].kept_device_vote and facts.voted_since < inf
                 yield _term_message(Function.BEGIN_TERM, decision.term, kept_vote)
-        # Any lease announcement can be acknowledged: this node has stored `is_doubted`, so it needs proof for
-        # every takeover, even after a restart.
+        # A 1.4.0 member that announces a new lease expects every member to store it and answer `STORED`. This
+        # node can answer without storing the lease: it has `is_doubted` on disk, so even after a restart it
+        # takes over only after proof, and never because a lease has expired.
         if self._has_term and is_synced and self._announcements > self._acknowledged:
             self._acknowledged = self._announcements
             digest = _digest(voters(self._context))

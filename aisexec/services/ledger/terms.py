@@ -19,7 +19,8 @@ from aisexec.services.ledger.facts import NO_TERM, UNLISTED, BeginTerm, Facts, M
 def keeps_term(facts: Facts) -> bool:
     """Rule TERM: return True if the ring's term may continue.
 
-    The quorum device's vote counts only if it has been uninterrupted since the coordinator's last proposal.
+    The quorum device's vote counts towards the majority only if the coordinator has had that vote without a
+    break since it sent its last `BeginTerm` or `Change`.
     """
     members = facts.ring.members | _overridden(facts)
     has_kept_vote = facts.voted_since <= facts.proposed_at
@@ -64,12 +65,13 @@ def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memo
                 waits = tuple(one._replace(until=max(one.until, restart)) for one in waits)
             settled = reduce(or_, (one.settled for one in own.values()))
             found.append(Memory(charters, True, term, waits, settled))
-    # Two candidates would mean that an interruption of the device's vote went unnoticed.
+    # Two terms can both qualify only if each counts the quorum device as its witness, so a break in the
+    # device's vote went unnoticed. Neither term is continued then.
     return found[0] if len(found) == 1 else None
 
 
 def are_enough(charters: Charters, witnesses: Set[int], with_device: bool) -> bool:
-    """Return True if the witnesses are a majority, so that no other term can have begun without one."""
+    """Return True if the witnesses are a majority, so that any later term would have included a witness."""
     return charters.is_majority(witnesses, with_device=with_device)
 
 
@@ -163,7 +165,8 @@ def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
 def _overridden(facts: Facts) -> frozenset[int]:
     """Return the nodes that are proven off, and that no member's nodelist has any more.
 
-    Their votes count for this ring (assumption 1 in docs/internals/ledger.md).
+    Such nodes are assumed to form no ring of their own (assumption 1 in docs/internals/ledger.md), so their
+    votes count towards this ring's majority as if they were members.
     """
     waits = facts.memory.waits if facts.ring.has_term else ()
     if any(one.expected_nodes for one in facts.ring.statuses.values()):
@@ -186,9 +189,10 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
 def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
     """Rule RELEASE: return the `Wait` for a member of the last term, whose ring ended at `ended_at`."""
     memory, times = facts.memory, facts.times.get(nodeid, StopTimes())
-    # Under a proof-only charter, the node may keep quorum and feed its watchdog, so no reset can be assumed.
-    # If the term was not settled, the node may still run services that an earlier daemon started with other
-    # stop times.
+    # Two cases make the node's announced times unreliable. Under a proof-only charter, the node may keep
+    # quorum and feed its watchdog, so no reset can be assumed. If the term was not settled, the node may
+    # still run services that its previous daemon started with other stop times, so only the longest time is
+    # used.
     if memory.charters.is_proof_only:
         times = times._replace(stop_ms=max(times.stop_ms, times.reset_ms), reset_ms=0)
     if Use.SERVICES not in memory.settled:
