@@ -52,7 +52,10 @@ class Neighbours:
     strays: Strays
     units: dict[int, LocalUnit] = field(default_factory=dict)
     new: set[str] = field(default_factory=set)
-    """The names of the units that a reload has added and that must not start yet."""
+    """The names of the units that must not start yet, usually because a reload has just added them.
+
+    Such a unit might be a renamed one that still runs under its old name (see cluster/reload_barrier.py).
+    """
     unstoppable: set[str] = field(default_factory=set)
     """The components whose failed stop is a reason to fence this node."""
 
@@ -66,15 +69,15 @@ class LocalUnit:
         self.components = env.unit.components
         """The components as configured when they were started. A reload may have changed `config` since."""
         self.running: set[str] = set()
-        """The names of the components that run or may run."""
+        """The names of the components that are running or might be running."""
         self.held: set[str] = set()
-        """The names of the components that this node holds, whether or not they are running now.
+        """The names of the components that are reserved for this node, whether or not they are running now.
 
         The unit is allowed to restart them even without a ledger term, that is, in mode HOLD. The node's
         reports count them as running, so no other node starts them during such a restart.
 
-        Invariant: they were started during a term, and since then this node has neither released them nor
-        lost its lease.
+        Invariant: they were started during a term. Since then, this node has kept its lease and has not told
+        the other nodes that these components have stopped.
         """
         self.removed_with: list[LocalUnit] | None = None
         """If a reload has removed this unit, all the units that the same reload removed. Otherwise None."""
@@ -107,7 +110,7 @@ class LocalUnit:
         self.has_failed_stop = False
         """True while the stop of `subject` is being retried."""
         self.outdated: set[str] = set()
-        """The components that an earlier daemon started with a configuration that has since changed."""
+        """The components that kept running during a daemon restart, but whose settings have changed."""
         self.outdated_primary = ""
         """The outdated component that is promoted, if any.
 
@@ -224,8 +227,8 @@ class LocalUnit:
         """Drop components from `held`. The runner calls this before each step.
 
         In mode RUN, a component is dropped when no assignment calls for it, and in mode STOP all are dropped.
-        In both cases the unit might be about to release the component. In mode HOLD, a stopped component is
-        dropped if the unit cannot restart it in place.
+        In both cases the unit may soon report the component as stopped, which lets another node start it. In
+        mode HOLD, a stopped component is dropped unless `restarts_in_place` is True.
         """
         if not self.held:
             return
@@ -244,13 +247,13 @@ class LocalUnit:
 
     @property
     def is_supervised(self) -> bool:
-        """True if the unit's components are checked although its mode is HOLD."""
+        """True if the node's mode is HOLD, but this unit still runs the health checks of its components."""
         is_barred = self.is_in_maintenance or self.config.name in self.neighbours.new
         return self.env.host.is_supervising and not is_barred
 
     @property
     def restarts_in_place(self) -> bool:
-        """True if the unit recovers from faults although its mode is HOLD."""
+        """True if the unit's mode is HOLD, but it may still restart the components in `held` if they fail."""
         if not (self.held and self.mode is Mode.HOLD and self.is_supervised):
             return False
         if self.outdated or self.components != self.config.components or self.env.host.is_back_late:
@@ -297,7 +300,11 @@ class LocalUnit:
 
     @property
     def has_stuck_stray(self) -> bool:
-        """True if the unit has a stray that could not be stopped, even one that a reload has replaced."""
+        """True if the unit has a stray that could not be stopped.
+
+        Strays are matched by unit name, so this stays True if a reload renames or removes the stray's
+        component.
+        """
         stuck = {_unit_part(name) for name in self.neighbours.strays.stuck}
         return bool(stuck) and any(_unit_part(one.name) in stuck for one in self.config.components)
 
@@ -316,7 +323,10 @@ class LocalUnit:
 
     @property
     def claim(self) -> RunningUnit | None:
-        """The unit's entry for a `NodeRunning` message, or None if the unit is doing no work."""
+        """The unit's entry in `NodeRunning`, the message in which a node lists the units that it runs.
+
+        It is None if the unit is doing no work.
+        """
         by_csis = self.config.is_sa_aware and not self.outdated
         has_active_step = bool(self._active_steps) or self.takes_over_stray
         if not (self.is_busy or self.held) or (by_csis and not (self.csis.has_any or has_active_step)):
@@ -381,7 +391,8 @@ class LocalUnit:
     def may_continue_start(self, component: Component) -> bool:
         """Return True if a start in progress should continue, and False if it should be cancelled.
 
-        An OCF agent's start continues once it has begun, because a stop might find nothing to stop yet.
+        An OCF agent's `start` action is never cancelled once it has begun. The `stop` action that would
+        follow might not find the half-started resource, and would then leave it running.
         """
         if component.kind is Kind.AGENT and component.name in self.running:
             return True
@@ -397,18 +408,20 @@ class LocalUnit:
         table, number = self.env.host.table, self.config.number
         for instance, one in self.assignments.items():
             if one.role is ACTIVE and table.retained is not None and instance not in table.retained:
-                # `retained` lists the instances that this partition is allowed to run while nodes are absent.
-                # An absent node might be running any other instance, even if an outdated table assigns it
-                # here.
+                # While nodes are absent, this partition may run only the instances in `retained`. This
+                # instance is not among them, so an absent node might be running it. The ACTIVE assignment
+                # does not rule that out, because the table may be outdated.
                 return True
             if one.done and one.may_be_active and table.conflicts(instance, number):
-                # Another unit may be active too, so this assignment came from an outdated table.
+                # This unit has confirmed its role, yet the table shows that another unit may be active for
+                # the same instance. This unit's assignment must therefore come from an outdated table.
                 return True
             if one.done or not one.may_be_active:
                 continue
             if one.role is ACTIVE and self.is_unproven and table.retained is not None:
-                # The unit was reported as active only as a precaution. Its assignment therefore does not rule
-                # out that an absent node is active.
+                # The unit has this assignment only because its node reported it as active as a precaution
+                # (see `is_unproven`). The cluster may never have chosen it, so the instance might really be
+                # active on an absent node.
                 return True
             if self.config.is_sa_aware:
                 if one.role is ACTIVE and table.conflicts(instance, number):
@@ -483,8 +496,8 @@ class LocalUnit:
     def waits_for_excluded(self) -> bool:
         """True if the unit must delay its activation, because a service it is `apart` from is active here.
 
-        The scheduler normally waits for that service to stop. But after a merge, the adopted table might not
-        show that the service runs on this node.
+        Normally the scheduler assigns the active role only after the other service has stopped. But when
+        partitions merge, this node may take over a table that does not show the other service running here.
         """
         excluded = self.env.host.table.ties.excluded[self.config.group]
         if not excluded or not self.is_assigned_active or self._is_active:

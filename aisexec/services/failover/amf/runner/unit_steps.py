@@ -22,7 +22,10 @@ UNFENCED_POLL_INTERVAL: Final = 1.0
 """Seconds between tests of whether the node is unfenced, while a unit waits to retry its start."""
 
 PROMOTED_SUFFIX: Final = "+"
-"""The suffix that marks a promoted replica in its key, which the guard stores for a restarted daemon."""
+"""The suffix that is appended to `Component.key` while the component is a promoted replica.
+
+The guard stores the key and returns it to a restarted daemon, which thus learns the replica's role.
+"""
 
 _NODE_RECOVERIES: Final = (
     Recovery.NODE_SWITCHOVER, Recovery.NODE_FAILOVER, Recovery.NODE_FAILFAST, Recovery.CLUSTER_RESET,
@@ -137,7 +140,8 @@ class UnitSteps:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
-            # Store the key again, because the guard may still have it in the format of release 1.3.4.
+            # Send the guard `component.key`, the hash of the component's setup. If the previous daemon was
+            # release 1.3.4, the guard still has that release's hash (`full_key`).
             self._keep_across_restart(component)
             self._unit.checks.start(component)
 
@@ -156,7 +160,8 @@ class UnitSteps:
         """Promote a replica, and record a fault if that fails."""
         unit = self._unit
         if unit.data_state is DataState.STALE:
-            # The unit was adopted with stale data, or its replica fell behind during a handover.
+            # A stale replica can be assigned the active role in two ways: its node reported it as already
+            # running (`adopt_running`), or it fell behind while the role was being handed over to it.
             yield from self._fail(f"{short_name(component.name)} was not promoted: its data is out of date")
             return
         unit.checks.pause(component)

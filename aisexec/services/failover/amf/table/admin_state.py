@@ -1,8 +1,8 @@
 """The administrative state file, in which every node saves locks and maintenance across cluster restarts.
 
-The file refers to entities by name, so it stays valid when amf.conf changes. A file is merged into the table
-setting by setting. A file from release 1.3.4 lacks the JSON key `stamps`, so all its settings count as
-changed at the file's `time`.
+The file refers to entities by name, so it stays valid when amf.conf changes. When a file is merged into the
+table, each setting takes the value with the later stamp. A file from release 1.3.4 lacks the JSON key
+`stamps`, so the file's `time` is used as the stamp of all its settings.
 """
 
 from __future__ import annotations
@@ -120,8 +120,9 @@ def _merge(table: Table, content: bytes) -> _State | None:
         later = saved if saved.stamps.of(one) > own.stamps.of(one) else own
         if one in later.values:
             values[one] = later.values[one]
-    # The merge might change maintenance, so a `LeaseConfirmed` sent before the merge must not count. That
-    # message is accepted only if it carries the current `admin_time`, so always advance the time.
+    # A node sends `LeaseConfirmed` after it has left maintenance. The merge might put the node back into
+    # maintenance, so a message sent before the merge must be ignored. Receivers accept it only if it carries
+    # the current `admin_time`, so always advance that time.
     time = max(saved.time, own.time + 1)
     return _State(time, own.stamps.join(saved.stamps), values, own.unleased | saved.unleased)
 

@@ -26,8 +26,8 @@ def issue(table: Table, instance: int, unit: int, role: HaState) -> None:
     assignment.unconfirmed = table.hosts(table.cluster.units[unit])
     assignment.may_be_active |= role is ACTIVE
     table.dirty_units.add(unit)
-    # A unit of externally started components has no host while none of them is registered. No confirmation
-    # will come then, so check now whether the assignment is complete.
+    # A unit of externally started components is hosted by the nodes on which they have registered. If none
+    # has registered, no node will send a confirmation, so check now whether the assignment is complete.
     complete_if_confirmed(table, unit, instance, assignment, assignment.since)
 
 
@@ -75,7 +75,11 @@ def require_confirmations_again(table: Table) -> None:
 
 
 def release(table: Table, unit: Unit, time: int, reason: str, up_to: int | None = None) -> None:
-    """Remove a stopped unit's assignments, except those whose serial is above the optional `up_to`."""
+    """Remove the assignments of a unit that has stopped.
+
+    `up_to` is the highest serial that the unit had seen when it reported the stop. If it is given,
+    assignments that were issued later are kept.
+    """
     for instance, assignment in list(table.unit_assignments[unit.number].items()):
         if up_to is not None and assignment.serial > up_to:
             continue
@@ -95,7 +99,7 @@ def _remove(table: Table, unit: int, instance: int) -> None:
 
 
 def _mark_inactive(table: Table, instance: int, assignment: Assignment) -> None:
-    """Clear `may_be_active`, and wake any conflicting unit that waits for this one to stop."""
+    """Clear `may_be_active`, and wake the instance's other units that may be waiting for this stop."""
     if assignment.may_be_active:
         assignment.may_be_active = False
         others = table.assignments[instance].items()

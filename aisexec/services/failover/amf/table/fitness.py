@@ -66,7 +66,7 @@ def by_fitness(table: Table, group: Group, choice: Choice) -> Choice:
 
 
 def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
-    """Return the units of a choice that should not be active, because others are fitter."""
+    """Return the units in `choice.units` that should not be active, because others are fitter."""
     if not table.fitness and not any(one.node_checks for one in table.cluster.groups):
         return set()
     units, offered = table.cluster.units, set(choice.units)
@@ -77,9 +77,9 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))
     states = {unit: assess(table, units[unit]) for unit in able}
-    # A node is untested until it has reported the first results of its checks. A start waits for the untested
-    # nodes that come before the first fit standby in `able`. It ignores the later ones, so that they do not
-    # delay a failover to that standby.
+    # A node is untested until it has reported the first results of its checks. If no unit is active, wait for
+    # those results, but only from the nodes that come before the first fit standby in `able`. Waiting for the
+    # nodes after that standby would delay the failover to it.
     ahead = takewhile(lambda unit: not (unit in standby and states[unit].is_fit), able)
     if not active and any(states[unit].is_untested for unit in ahead):
         # No unit is chosen yet, because the first result of an untested node could change the choice.
@@ -95,7 +95,7 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
 
 
 def _wanted(group: Group) -> int:
-    """Return how many units of a group have to be active even if they are unfit."""
+    """Return how many active units a group needs. Unfit units are used if too few fit ones exist."""
     has_shared_units = len(group.instances) == 1 or group.redundancy is Redundancy.TWO_N
     return max(1, group.active) if has_shared_units else len(group.instances)
 
@@ -137,7 +137,10 @@ def is_unreported(table: Table, unit: Unit) -> bool:
 
 
 def shortfalls(table: Table, unit: Unit) -> Iterator[str]:
-    """Yield the reasons why a unit's node is unfit, except those that `Table.obstacles` yields."""
+    """Yield the reasons why a unit's node is unfit for the service or for its followers.
+
+    A reason that bars a service from the node altogether is left out, because `Table.obstacles` yields it.
+    """
     beside = (table.ties.units.get((group.number, unit.nodeid)) for group in _followers(table, unit))
     for one in (unit, *filter(None, beside)):
         fitness = table.fitness.get(one.number, FIT)

@@ -54,10 +54,10 @@ class Merit(NamedTuple):
     followers: frozenset[int]
     """The group's followers that could run on the node."""
     obstructs: frozenset[int]
-    """The services that the group would obstruct on the node.
+    """The other services that this group would obstruct if it ran on the node.
 
-    The group obstructs a service in two cases. Either the service runs on the node and the group should give
-    way to it, or the service should give way to the group but has no other usable node.
+    There are two cases. Either the other service runs on the node, and this group is the one that should give
+    way. Or the other service is the one that should give way, but this node is its only usable one.
     """
     displaces: frozenset[int]
     """The services that would have to leave the node to make way for the group."""
@@ -204,8 +204,9 @@ def follower_problems(table: Table, unit: Unit, *, is_retry: bool = False) -> It
     def could_be_there(number: int) -> bool:
         if number in is_there:
             return is_there[number]
-        # If two services share a follower, the one that is earlier in `Ties.order` chooses the node, and the
-        # other one joins it.
+        # A follower must run `with` both `group` and `other`, so these two need the same node. If `other` is
+        # earlier in `Ties.order`, or never moves for followers, it chooses the node and must already be
+        # planned there. Otherwise `other` will join `group`, so it only has to be able to run there.
         other = table.cluster.groups[number]
         if ties.order[number] < ties.order[group.number] or not ties.followers[number]:
             return table.occupies(other, nodeid)
@@ -253,7 +254,8 @@ def note_failure(table: Table, unit: Unit, time: int) -> None:
     if any(one.role is ACTIVE and one.done and one.since <= long_ago for one in assignments):
         for number in group.units:
             table.units[number].has_failed = False
-    # Only colocation and the preferences use `has_failed`, so the flag stays unset in other groups.
+    # `has_failed` is read only for groups that run `with` another group or that have preferences, so it stays
+    # False in all other groups.
     table.units[unit.number].has_failed = table.all_have_ledger and (
         bool(group.beside) or has_preferences(table, group)
     )
@@ -273,6 +275,6 @@ def note_operator_move(table: Table, unit: Unit) -> None:
 
 
 def forget_preferences(table: Table) -> None:
-    """Clear the units' preference state, which is maintained only while every member has a ledger."""
+    """Clear the units' preference state. Called when preferences are off (see `Table.all_have_ledger`)."""
     for state in table.units:
         state.has_failed, state.is_chosen, state.failback = False, False, Failback.NONE

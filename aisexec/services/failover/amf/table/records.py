@@ -33,7 +33,10 @@ class Assignment:
     serial: int
     """The assignment's serial number, which confirmations must quote. It changes with every new role."""
     done: bool = False
-    """True once every node that hosts the unit has confirmed the role."""
+    """True once every node that hosts the unit has confirmed the role.
+
+    That is normally one node. Externally started components of one unit can register on several nodes.
+    """
     may_be_active: bool = False
     """True if the unit may still be doing active work.
 
@@ -53,7 +56,7 @@ class PendingStep(NamedTuple):
 
 
 class Trouble(NamedTuple):
-    """A problem that has not ended a unit's assignments. See `messages.TroubleReport`."""
+    """A problem of a unit that keeps its assignments nevertheless. See `messages.TroubleReport`."""
 
     reason: str
     has_failed: bool
