@@ -22,7 +22,10 @@ from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE, Configuration
 
 MEMBER_GRACE: Final = 60.0
-"""Seconds before a rejoined node is fenced, unless it restarts dlm_controld or reports being idle."""
+"""Seconds that a failed node has, after it rejoins, to restart dlm_controld before it is fenced.
+
+A node that has reported that it runs nothing holds no DLM locks, and is not fenced.
+"""
 
 NOTICE_DELAY_MAX: Final = 5.0
 """dlm_controld is assumed to notice a node's failure at most this many seconds after this daemon does."""
@@ -68,9 +71,10 @@ class DlmFencing:
                 peer.off_until = context.now, context.wall_time / 1e9
 
     def on_node_idle(self, nodeid: int) -> None:
-        """Note that a node runs nothing.
+        """Note that `nodeid` has reported that it runs no services.
 
-        The node then holds no DLM locks, because DLM's resource agent cannot stop while a lockspace exists.
+        That node then holds no DLM locks. DLM is one of the services, and its resource agent cannot stop it
+        while a lockspace exists.
         """
         self._peer(nodeid).idle_at = self._context.now
 
@@ -81,7 +85,8 @@ class DlmFencing:
         """
         context, peer, name = self._context, self._peer(nodeid), self._ledger.fences.name_of(nodeid)
         failed_at = context.now - (context.wall_time / 1e9 - fail_time)
-        # The node must have rejoined after the failure by both the monotonic clock and the wall clock.
+        # A node that was proven off stayed off until it rejoined (`off_until`), so the proof covers any
+        # failure before that time. Compare the times by both the monotonic clock and the wall clock.
         # Otherwise a step of the wall clock could make a proof from before the failure look recent.
         was_off = peer.off_until[0] >= failed_at + 1 and peer.off_until[1] >= fail_time + 1
         wait = "" if was_off or self._is_off(nodeid) else self._wait(nodeid, failed_at)

@@ -48,7 +48,8 @@ class AttributeRequests:
     def _reaches_all(self) -> bool:
         """True if a write sent now would reach every node that could take over this node's services.
 
-        That is not the case, for example, while an absent peer might fence this node and take over.
+        For example, this is False in a split two-node cluster while the absent peer might still fence this
+        node: the peer would take over without having seen the write.
         """
         status, table = self._status, self._status.table
         peer_may_fence = self._keeper.may_be_fenced
@@ -113,7 +114,7 @@ class AttributeRequests:
                 self._delivered.add(client)
 
     def acknowledge(self) -> None:
-        """Answer the delivered writes once the replica records allow it.
+        """Answer the delivered writes once the stored replica records list no lost replica as current.
 
         If the ring has broken meanwhile, the answer is TRY_AGAIN, because the write may have missed a node.
         """

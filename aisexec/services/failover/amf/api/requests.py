@@ -343,8 +343,9 @@ class Requests:
         if error is not CsError.OK or located is None:
             return
         runner = self._local.runners.get(located.unit.number)
-        # An `ErrorReported` message would mark an external component's unit as failed. Only this node knows
-        # that a proxy can restart the component, so handle the error locally instead.
+        # An external component is one that AMF does not start itself. On `ErrorReported`, all nodes would
+        # mark its unit as failed. If a proxy on this node can restart the component, which the other nodes
+        # cannot know, handle the error locally instead.
         if runner is not None and runner.unit.proxied.controls(located.component):
             self._local.on_fault(located, ": an error was reported", request.recovery)
         else:

@@ -54,8 +54,9 @@ class Coordinator:
         status, claim = self._status, self._takeover.claim
         if not (status.synchronised and status.is_coordinator) or self._ledger.decision.is_deciding:
             return
-        # Under `Claim.OWN`, the scheduler must know which services each member holds, or it would move them.
-        # Members report that with `Keep`, which they send before their hello. So `Go` waits for all hellos.
+        # Under `Claim.OWN`, this partition may run only the services that its members hold. The scheduler
+        # must know all of those before `Go`, or it would move them. Each member lists them in `Keep` before
+        # it sends its hello, so `Go` waits for all hellos.
         needs_reports = claim is Claim.OWN and status.all_report and bool(status.table.cluster.units)
         is_early = self._handshake.is_waiting or (needs_reports and not self._handshake.has_all_hellos)
         if claim is not self._announced and not (claim and is_early):

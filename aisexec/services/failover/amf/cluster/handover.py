@@ -43,7 +43,10 @@ class Handover:
         return self._deadline is not None
 
     def begin(self) -> None:
-        """Ask the cluster to move this node's services, provided that every member knows `NodeStopping`."""
+        """Send `NodeStopping`, which asks the cluster to move this node's services.
+
+        There is no handover if a member runs release 1.4.0, which does not know that message.
+        """
         status, host = self._status, self._local.host
         if self._runs_proxied:
             # A proxied component must be stopped before its proxy. A handover does not ensure that order, so
@@ -67,7 +70,11 @@ class Handover:
             self.end()
 
     def end(self) -> None:
-        """End the handover. It cannot resume: units that have stopped meanwhile must not start again."""
+        """End the handover for good, so that the node stops its remaining services itself (mode STOP).
+
+        Resuming the handover would make the units follow their assignments again, and so restart those that
+        have stopped meanwhile.
+        """
         if self._deadline is not None:
             self._deadline.cancel()
         self._deadline = None

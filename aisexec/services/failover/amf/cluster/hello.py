@@ -50,17 +50,18 @@ class Handshake:
     def start(self, members: Set[int]) -> None:
         """Begin waiting for a sure hello from each of `members`.
 
-        This node waits for all members of the ring instead if no `Go` has allowed work on the current table.
-        Such a table might lack running services, even if it comes from nodes that never had quorum.
+        If the coordinator's `Go` has not allowed assignments in the current table, that table might lack
+        running services. This node then also waits for every other member of the ring, even if the caller has
+        passed no `members` because it knows of no earlier ring with quorum.
         """
         status, table, ledger = self._status, self._status.table, self._ledger
         if status.participates and table.cluster.units:
             members = {*members, *(status.awaited & (table.present | table.mismatched))}
             if not table.may_assign:
                 members = {*members, *(table.present & ledger.members), *table.mismatched}
-        # Wait only for members that have a quorum provider. They are exactly those that run the durable state
-        # service. A node without a provider runs services regardless of other partitions, so waiting for its
-        # hello would gain nothing.
+        # A member without a quorum provider runs services regardless of other partitions, so waiting for its
+        # hello would gain nothing. Leave such members out. They can be recognised because a node runs the
+        # durable state service if and only if it has a provider.
         status.awaited = set(members & self._context.members_with(DURABLE))
         self._ring = status.ring_seq & LOW_32_BITS
         self.sent_unsure = False

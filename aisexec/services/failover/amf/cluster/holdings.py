@@ -25,15 +25,16 @@ class Holdings:
         self._assigned: set[str] = set()
         """The names of the instances that were assigned to this node during a term.
 
-        Invariant: no other partition has seen this node release them, and this node's lease has not expired
-        since they were assigned.
+        Invariant: no other partition can have taken these instances over, because none has seen this node
+        give them up, and this node's lease has not expired since they were assigned.
         """
         self._reported: set[int] = set()
 
     def record(self) -> None:
-        """Remember the instances for which this node has an active assignment that the table permits.
+        """Remember the instances that are assigned active to this node and that this partition may run.
 
-        This is called just before a new ring or a `Go` changes what the table permits.
+        A new ring or a `Go` can withdraw the partition's permission (`Table.permits`), so this is called just
+        before either takes effect. An instance that is already remembered stays so while it is assigned.
         """
         table, here, assigned = self._status.table, self._status.nodeid, set()
         for number in self._local.runners:
@@ -56,9 +57,10 @@ class Holdings:
     def report(self, *, is_void: bool) -> None:
         """Send `Keep` for the held instances that have not been reported in this ring.
 
-        Normally every running instance counts as held. `is_void` means that this node's assignments have
-        become invalid, for example because its lease has expired. An instance that still runs might then just
-        have failed to stop, so only the instances remembered by `record` are reported.
+        This node holds the instances that `record` has remembered, and normally also those that are active
+        here. `is_void` leaves out the second kind. It means that this node's assignments have become invalid,
+        for example because its lease has expired, so an instance might be active only because it has failed
+        to stop.
         """
         status, table = self._status, self._status.table
         assigned = (one.number for one in table.cluster.instances if one.name in self._assigned)
@@ -68,7 +70,10 @@ class Holdings:
             self._send(Keep(status.ring_seq, tuple(sorted(missing))))
 
     def _active(self) -> Iterator[int]:
-        """Yield the instances that are active here under the guard's lease, whichever daemon started them."""
+        """Yield the instances that are active here under the guard's lease.
+
+        That includes instances that the guard has kept running while this node's daemon restarted.
+        """
         for unit in self._local.neighbours.units.values():
             claim = unit.claim if unit.running and is_adoptable(unit.group) else None
             if claim is not None and not (claim.standby or unit.lacks_proof or unit.takes_over_stray):

@@ -36,7 +36,10 @@ class Maintenance:
         """
 
     def read(self) -> bool:
-        """Return True if this node is in maintenance once the state file is merged into the table."""
+        """Read the state file, and return True if this node is in maintenance.
+
+        If the file and the table disagree, the newer setting decides. The table is not changed.
+        """
         stored = self._context.machine.load(ADMIN_STATE_FILE)
         self.is_stored_as_on = is_in_maintenance_by_file(self._status.table, stored, self._status.nodeid)
         return self.is_stored_as_on
@@ -91,8 +94,8 @@ class Maintenance:
     def persist_if_changed(self) -> None:
         """Update the state file if the table has changed, unless the file has newer settings."""
         table = self._status.table
-        # A table without services may lack the nodes' names. Writing it would erase the nodes' maintenance
-        # settings from the file.
+        # The file stores each node's maintenance setting under the node's name. A table without services may
+        # lack those names, so writing such a table would erase the settings from the file.
         if table.cluster.units and table.admin_time and self._persisted != self._version:
             self._persisted = self._version
             content = self._context.machine.load(ADMIN_STATE_FILE)

@@ -57,15 +57,16 @@ class ReloadBarrier:
             self._send(ReloadApplied())
 
     def on_applied(self, nodeid: int) -> None:
-        """Record that a member has applied this node's amf.conf, and so runs no removed unit."""
+        """Record that `nodeid` has the same amf.conf as this node, and has stopped all removed units."""
         self._status.table.leftovers.discard(nodeid)
         self._awaited.discard(nodeid)
 
     def release(self, lost: Set[int]) -> bool:
         """Let the new units start if that is safe. Return True if this call has unblocked any unit.
 
-        `lost` holds the non-participating nodes that may still run services. If one of them is a mismatched
-        member, the new units keep waiting.
+        `lost` holds the absent or mismatched nodes that may still run services. The new units wait for the
+        mismatched ones among them, which have another amf.conf and so might run a new unit under its old
+        name.
         """
         new, local = self._local.neighbours.new, self._local
         if not new or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:

@@ -59,14 +59,16 @@ class ReplicaKeeper:
         self._on_progress = on_progress
         stored = unpack_attributes(context.machine.load(ATTRIBUTES_FILE))
         self._remembered = {key.name for key in stored}
-        """The names of the attributes (records) that this node's disk is known not to have lost.
+        """The attribute names of the records that this node remembers, as opposed to having lost with a disk.
 
-        A name is here if it was in the file at startup, or if this node has since been certain of the record.
+        Each record is stored as a persistent attribute. This node remembers a record if the attribute file
+        had it at startup, or if this node has since been certain that its version was the newest.
         """
         self._certain: dict[str, int] = {}
-        """For each service, the ledger's `lineage` when this node last knew that its record was the newest.
+        """For each service, the ledger's `lineage` when this node last knew that it had the newest record.
 
-        That knowledge holds while the lineage is unchanged, because this node has then missed no term.
+        `lineage` is a counter that increases whenever this node might have missed a term. While the counter
+        is unchanged, no other partition can have written a newer record.
         """
         self._on_disk: dict[str, int] = {}
         """The version of each service's record on this node's disk."""
@@ -82,9 +84,9 @@ class ReplicaKeeper:
         self.on_reload()
 
     def on_reload(self) -> None:
-        """Allow the messages in flight to be sent again.
+        """Forget which report and record changes this node has sent, so that `update` sends them again.
 
-        All nodes drop them, because they carry the old digest.
+        Any that are still in flight carry the digest from before the reload, so all nodes will drop them.
         """
         cluster = self._status.table.cluster
         self._groups = [group for group in cluster.groups if has_one_primary(cluster, group)]
@@ -116,8 +118,9 @@ class ReplicaKeeper:
     def may_continue(self) -> bool:
         """True if the attribute writes of OCF agents can be acknowledged.
 
-        False while a primary on this node has lost a replica that a record on some disk might still list as
-        current.
+        An agent takes the acknowledgement as permission for its primary to continue without a lost replica.
+        So this is False while the primary runs on this node and some disk's record might still list a lost
+        replica as current.
         """
         table = self._status.table
         for group in filter(table.guards_replicas, self._groups):
@@ -205,7 +208,8 @@ class ReplicaKeeper:
     def _may_peer_continue(self, group: Group) -> bool:
         """Return True if the primary is on the absent peer of a two-node cluster, and may still be writing.
 
-        That is possible if the peer needs no lease and fencing is not required.
+        With `two_node`, an isolated node keeps its services without a lease. So unless the cluster requires
+        fencing, nothing stops the primary on the peer.
         """
         table, ledger = self._status.table, self._ledger
         if ledger.decision.may_be_replaced(Use.SERVICES) or ledger.decision.requires_fence:
@@ -242,7 +246,7 @@ class ReplicaKeeper:
         self.update()
 
     def _is_committed(self, group: Group, record: ReplicaRecord) -> bool:
-        """Return True if this node has stored the record, and so has some node of every possible quorum."""
+        """Return True if the record is on this node's disk, and on some disk in any possible quorum."""
         table, context = self._status.table, self._context
         statuses = table.record_statuses(group)
         stored = {nodeid for nodeid, one in statuses.items() if one.stored >= record.version}
@@ -286,8 +290,9 @@ class ReplicaKeeper:
         if not (is_current or self._is_primary(group)):
             return False
         if record.primary != here and not self._has_started_replica(group):
-            # This node records itself as the primary only after its replica has started. If the start fails,
-            # the other replicas must still count as current.
+            # Recording this node as the primary can remove other replicas from the record's current ones. If
+            # the local replica then failed to start, they could not be promoted. So wait until it has
+            # started.
             if self._start_timer is None or not self._start_timer.pending:
                 self._start_timer = self._context.call_later(START_POLL_INTERVAL, self._poll_start)
             return False
@@ -298,9 +303,9 @@ class ReplicaKeeper:
         return advanced == record
 
     def _withdraw_records(self) -> None:
-        """Delete the records while some member has no ledger.
+        """Delete the records while some member has no quorum provider, and therefore no ledger.
 
-        Such a member promotes replicas without updating the records, which would make them wrong.
+        Such a member promotes replicas without updating the records, so the records would become wrong.
         """
         table = self._status.table
         for group in self._groups:
