@@ -39,8 +39,8 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
         any(wish.requires_fence for wish in wishes),
         takeover,
     )
-    # A node stays in maintenance while it is absent, so that restarting its daemon does not change the
-    # charter.
+    # An absent node that a charter lists as in maintenance keeps that entry until the node is released.
+    # Otherwise each restart of its daemon would change the charter.
     absent = {nodeid for one in charters.each for nodeid in one.unleased} & {*decision.awaited(Use.SERVICES)}
     unleased = absent.union(*(wish.unleased for wish in wishes)) & voters.nodes
     needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
@@ -56,7 +56,8 @@ def _voters(facts: Facts) -> Iterator[Voters]:
     ring, charters = facts.ring, facts.memory.charters
     wished = {wish.voters for wish in ring.peers.values()}
     if expected := max(one.expected_nodes for one in ring.statuses.values()):
-        # Without a nodelist, an absent node is dropped once other nodes have taken its place.
+        # Without a nodelist, the voters are the nodes seen so far. The absent ones are dropped once the ring
+        # alone has the expected number of nodes.
         nodes = ring.members if len(ring.members) >= expected else ring.members | charters.nodes
         wished = {Voters(tuple((nodeid, 1) for nodeid in sorted(nodes)), is_proof_only=True)}
     for candidates in (wished, {one.voters for one in charters.each}):
@@ -79,8 +80,8 @@ def next_change(facts: Facts, decision: Decision) -> Charters | None:
 
 def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
     """Return True if `wanted` can be committed as soon as all members have stored it and comply with it."""
-    # A node that is proven off, and that `wanted` removes, counts as having stored the charter (assumption 1
-    # in docs/internals/ledger.md).
+    # A node that is proven off, and that `wanted` removes, is treated as if it had stored `wanted`. This
+    # assumes that the node never forms a ring of its own (assumption 1 in docs/internals/ledger.md).
     proven = {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
     disks = facts.ring.statuses.keys() | (proven - wanted.voters.nodes)
     return is_clear(decision) and covers(facts.memory.charters.with_charters([wanted]), disks)
@@ -111,17 +112,20 @@ def is_obeyed(facts: Facts, wanted: Charter) -> bool:
 def obeyed_at(facts: Facts, charter: Charter) -> float:
     """Return the time from which this node holds only what `charter` allows, or infinity if unknown.
 
-    Since `restricted_at`, the node has followed the strictest charter of its set. What it acquired earlier
-    may rest on any charter of the set.
+    The node's set of charters last changed at `facts.restricted_at`. Since then the node has obeyed all of
+    them at once, but it may still hold resources that it acquired earlier under a more lenient one.
     """
     here, charters = facts.nodeid, facts.memory.charters
     lost = Use(sum(use for use in Use.ALL if _loses(charters, charter, here, use)))
-    # If the charter does not list this node, the other nodes would not wait for it before a takeover.
+    # A node that `charter` removes never reports that it obeys `charter`, because after the commit the other
+    # nodes would take over its resources without waiting for it.
     is_dropped = here in charters.nodes - charter.voters.nodes
     if is_dropped or (Use.SERVICES in lost and facts.services.may_run_unleased):
         return inf
-    # In these cases the old lease must run out first. Lock clients learn of a new lease only with their next
-    # request, and a paused guard process may still rely on being fenced.
+    # The longest lease of the set must run out first if `charter` puts this node's locks under a lease or
+    # shortens the lease, because lock clients learn of a new lease only with their next request. The same
+    # holds if `charter` stops requiring a fence, because a paused guard process may still assume that this
+    # node is fenced before any takeover.
     counts_on_fence = any(one.requires_fence > charter.requires_fence for one in charters.each)
     if Use.LOCKS in lost or counts_on_fence or charter.lease_ms / 1000 < charters.awaited_lease:
         return facts.restricted_at + charters.awaited_lease

@@ -70,7 +70,8 @@ def _decode(kind: int, body: bytes) -> LedgerMessage:
         _check(message.charters)
     if isinstance(message, Hello | Status):
         wish = (message if isinstance(message, Status) else message.status).wish
-        # A missing wish is invalid: only release 1.4.0 has no wish, and it does not send this message.
+        # Without a wish the set is empty, and `_check` rejects it. Only members of release 1.4.0 have no
+        # wish, and they never send `Hello` or `Status`.
         _check(Charters((wish,) if wish else ()))
     if isinstance(message, Hello | BeginTerm):
         _check_memory(message.memory)
@@ -154,7 +155,8 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
             _check_32_bits(records)
             unleased = {one for one, r in records.items() if one > 0 and "services" in r["unleased"]}
             if not (saved["relied"] and "services" in saved["relied"]["unleased"]):
-                # The other nodes had not yet confirmed that this node's services need no lease.
+                # In format 1, `relied` holds what the other nodes had confirmed about this node. They had not
+                # confirmed that its services need no lease, so the lease still applies.
                 unleased.discard(nodeid)
             return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
         if saved["format"] != FILE_FORMAT:

@@ -55,7 +55,7 @@ class Decision(NamedTuple):
     clear: Use = Use.NONE
     settled: Use = Use.NONE
     is_sole: bool = False
-    """True if no other partition can have a term now, and this term has not missed an earlier one."""
+    """True if no other partition can have a term now, or has had one that this term does not know of."""
     lineage: int = 0
     lease: float = 0.0
     """The seconds for which this node may use what it holds, after its last token rotation in a term."""
@@ -66,9 +66,10 @@ class Decision(NamedTuple):
     unleased: Use = Use.NONE
     """The uses that need no lease on this node: `kept`, plus services while the node is in maintenance."""
     inherited: Use = Use.NONE
-    """The uses that the previous daemon on this node may have held without a lease.
+    """The uses that this node may have held without a lease before its daemon restarted.
 
-    The other nodes take these over only after proof.
+    These are the uses that need no lease under at least one charter, and under this node's own configuration.
+    The other nodes take them over only after proof.
     """
     requires_fence: bool = False
     """True if this partition fences a lost node before it takes over."""
@@ -84,7 +85,10 @@ class Decision(NamedTuple):
         return Claim.OWN if use in self.settled else Claim.NOTHING
 
     def may_be_replaced(self, use: Use) -> bool:
-        """Return True if other nodes may take over this use once our lease expires, ignoring maintenance."""
+        """Return True if other nodes may take over this use once this node's lease expires.
+
+        The result is the same while this node is in maintenance, although its services then need no lease.
+        """
         return use not in self.kept
 
     def awaited(self, use: Use) -> list[int]:
@@ -115,8 +119,9 @@ class Decision(NamedTuple):
 def decide(facts: Facts, now: float) -> Decision:
     """Return what this node may do."""
     ring, memory, charters, here = facts.ring, facts.memory, facts.memory.charters, facts.nodeid
-    # This node also obeys its own configuration where that is stricter, which is always safe. Nodes that the
-    # configuration adds may not know any of the agreed charters.
+    # This node holds a use without a lease only if its own configuration allows that too. Being stricter than
+    # the charters is always safe. It is needed when the configuration adds nodes, because the new nodes may
+    # know none of the agreed charters, and so may not know that this node holds without a lease.
     by_wish = charters if facts.wish is None else Charters((facts.wish,))
     decision = Decision(
         is_deciding=not ring.is_decided,
@@ -176,11 +181,14 @@ def judge(facts: Facts, wait: Wait) -> Absence:
         is_complete = len(facts.memory.charters.nodes | facts.ring.members) >= expected
         return Absence(wait, Use.NONE if is_complete else Use.ALL, wait.until)
     if requires_fence(facts) and facts.memory.charters.is_proof_only:
-        # The node may still have quorum, even if a fence has cut off its storage.
+        # Under a proof-only charter the absent node may still have quorum. A fence that has only cut off its
+        # storage leaves it running, so every use needs proof that it is off.
         needs_proof = Use.ALL
     elif requires_fence(facts) and not wait.is_cut_off:
-        # A paused machine can resume after its lease has expired, so a timeout is not enough. A node that
-        # only votes is exempt: it often has no fence device, and must not block the cluster.
+        # A paused machine can resume after its lease has expired, so a timeout is not enough. A timeout still
+        # releases the services of a node that hosts none or has a watchdog (`reset_ms`), and the locks of a
+        # node without a fence device. A node that only votes often has no such device, and must not block the
+        # cluster.
         if nodeid in facts.services.hosts and not times.reset_ms:
             needs_proof |= Use.SERVICES
         if nodeid in facts.fenceable:

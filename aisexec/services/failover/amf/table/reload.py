@@ -20,8 +20,9 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     """Return the table for a new configuration, matching units by node id and other entities by name.
 
     An added instance might be a removed one under a new name, so added instances wait until the removed ones
-    have stopped. This wait always applies if all members have a ledger. Otherwise it applies only if
-    `has_all_hellos` is set or this node is the only member.
+    have stopped. If some member has no ledger, they wait only if this node is the only member or
+    `has_all_hellos` is set. The caller sets it if every participating member has sent AMF's hello message in
+    this ring, or if the reload comes from a change to the cluster's agreed definitions.
     """
     new = Table(cluster, present=old.present, mismatched=old.mismatched, may_assign=old.may_assign)
     new.attributes, new.all_have_ledger = old.attributes, old.all_have_ledger
@@ -54,11 +55,13 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
 
 
 def _hold_back_new_instances(old: Table, new: Table, instances: Mapping[int, int]) -> None:
-    """Keep new instances from starting while they might already be running.
+    """Keep the instances that this reload adds from starting while they might already be running.
 
-    A new instance might be running on a lost peer, or might be a removed instance under a new name. The old
-    name can have been removed by an earlier reload, so `Table.leftovers` remembers the nodes that ran removed
-    instances, until those nodes have stopped them or have been released.
+    An added instance might be running on an absent node, or might be a removed instance under a new name. One
+    reload can remove the old name and a later one add the new name. `Table.leftovers` therefore remembers
+    each node that ran a removed instance, until the node has stopped it or has been released.
+
+    `instances` maps old instance numbers to new ones, for the instances that are in both configurations.
     """
     if old.retained is not None:
         new.retained = frozenset(instances[number] for number in old.retained & instances.keys())

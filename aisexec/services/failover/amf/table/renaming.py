@@ -25,7 +25,11 @@ def is_named_after_node(unit: Unit) -> bool:
 
 
 def match_units(old: Sequence[Unit], new: Sequence[Unit], *, by_nodeid: bool) -> dict[int, int]:
-    """Map old unit numbers to new ones. Without `by_nodeid`, match only by name."""
+    """Map the unit numbers from before a reload to those after it.
+
+    With `by_nodeid`, a unit is recognised even if its node has been renamed. Otherwise only units with the
+    same name match.
+    """
 
     def place(unit: Unit) -> tuple[int, str] | None:
         is_placed = by_nodeid and is_named_after_node(unit)

@@ -56,9 +56,12 @@ class ReplicaRecord(NamedTuple):
     def advanced(self, primary: int, followers: Set[int]) -> ReplicaRecord:
         """Return the next version of the record, one step closer to `current == followers`.
 
-        Return this record if no step is left. Adding or removing a node takes two versions: the node joins
-        `contenders` before `current`, and leaves `current` before `contenders`. It is therefore safe if a
-        version reaches only some of the disks.
+        `followers` are the nodes that should be current: the primary's, and those whose replicas follow it.
+        Return this record if no step is left.
+
+        Adding or removing a node takes two versions: the node joins `contenders` before `current`, and leaves
+        `current` before `contenders`. If a version reaches only some of the disks, a node that is current on
+        one disk is therefore at least a contender on the others.
         """
         assert primary in followers
         current = self.contenders & followers | {primary}

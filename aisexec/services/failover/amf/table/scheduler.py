@@ -148,9 +148,9 @@ def _withdraw(table: Table, instance: int, unit: int, current: Assignment, plann
     config = table.cluster.units[unit]
     has_stopped = current.role in (QUIESCED, HaState.QUIESCING) and current.done
     if current.role is ACTIVE and planned is not ACTIVE:
-        # A move that preferences.py chose in an earlier round might have waited for dependents to stop.
-        # `_record_move` stored the reason for the move in that round, so do not overwrite it with the generic
-        # "moved".
+        # A planned move can wait several rounds for dependent services to stop, so this unit may be quiesced
+        # long after `_record_move` stored the move's reason in `handovers`. Do not overwrite that reason with
+        # the generic "moved".
         reason, known = _handover_reason(table, config), table.handovers.get(instance, "")
         if reason or not (table.all_have_ledger and known.startswith(f"{config.label}: ")):
             table.handovers[instance] = f"{config.label}: {reason or 'moved'}"

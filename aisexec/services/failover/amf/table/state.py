@@ -101,9 +101,16 @@ class Table:
     fitness: dict[int, Fitness] = field(default_factory=dict)
     """The latest fitness that each unit's node has reported. It is empty unless `all_have_ledger`."""
     rechecking: set[int] = field(default_factory=set)
-    """The units that await a new `FitnessReport`, because another unit of their group has changed fitness."""
+    """The units whose nodes must repeat their checks and send a new `FitnessReport`.
+
+    When one unit's fitness changes, the other units of its group are added. Their nodes may have the same
+    fault without having noticed it yet, and a move to one of them would then be useless.
+    """
     troubles: dict[int, Trouble] = field(default_factory=dict)
-    """The reported trouble of each unit. Placement ignores it, and snapshots omit it."""
+    """Each unit's reported problem, if the unit keeps its assignments despite it.
+
+    Placement ignores these problems, and snapshots omit them.
+    """
     dirty_groups: dict[int, None] = field(default_factory=dict)
     """The groups that need scheduling, as an ordered set."""
     dirty_units: set[int] = field(default_factory=set)
@@ -179,7 +186,10 @@ class Table:
         return self.may_assign and (self.retained is None or instance in self.retained)
 
     def hosts(self, unit: Unit) -> set[int]:
-        """Return the nodes that carry out a unit's assignments."""
+        """Return the nodes that carry out a unit's assignments.
+
+        A unit without a fixed node (`nodeid` 0) runs wherever its components have registered.
+        """
         return {unit.nodeid} if unit.nodeid else set(self.units[unit.number].registered_on.values())
 
     def obstacles(self, unit: Unit) -> Iterator[str]:

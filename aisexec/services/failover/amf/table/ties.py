@@ -14,15 +14,15 @@ class Ties(NamedTuple):
     order: Mapping[int, int]
     """Each group's position in a topological order: a group comes after those that it runs `with`."""
     followers: Mapping[int, tuple[int, ...]]
-    """The groups that must run `with` each group, directly or indirectly, sorted by `order`.
+    """For each group, the groups that must run `with` it, directly or indirectly, sorted by `order`.
 
-    The scheduler moves a group if more of its followers can run on another node. A group with several active
-    copies has no followers. A group that is marked `optional` never counts as a follower.
+    The scheduler moves a group to another node if more of its followers can run there than on its current
+    node. The list is empty for a group with several active copies, and leaves out `optional` groups.
     """
     excluded: Mapping[int, tuple[int, ...]]
     """For each group, the groups that must never be active on its node (`apart`, in either direction)."""
     yielding: Mapping[int, tuple[int, ...]]
-    """The groups that must or should leave a node when the group runs there (`apart` and `prefer_apart`)."""
+    """For each group, the groups that must (`apart`) or should (`prefer_apart`) leave its node."""
     affected: Mapping[int, tuple[int, ...]]
     """For each group, the other groups whose placement might change when its state or plan changes."""
     units: Mapping[tuple[int, int], Unit]
@@ -32,7 +32,7 @@ class Ties(NamedTuple):
 
 
 def index_ties(cluster: Cluster) -> Ties:
-    """Return the index of a configuration."""
+    """Return the relations between the groups of a configuration."""
     groups = cluster.groups
     leaders = {one.number: _reachable([one.number], lambda number: groups[number].beside) for one in groups}
     # A group's leaders are the groups that it runs `with`, directly or indirectly. If A runs with B, then A's

@@ -92,8 +92,9 @@ def adopt_running(
 
     A unit is told to stop if another unit may already be active for its instance.
 
-    A node normally adds its active instances to `Table.retained` by sending `Keep`, but release 1.4.0 does
-    not send that message. If `retains` is set, this function adds them instead.
+    While `Table.retained` limits what this partition may run, the node's active instances must be added to
+    that set. The node normally does so by sending `Keep`, but release 1.4.0 does not send that message. If
+    `retains` is set, this function adds them instead.
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
@@ -115,9 +116,9 @@ def _adopt_unit(
 ) -> None:
     unit, standby, complete = running
     conflicts = table.conflicts(instance, unit)
-    # If two nodes report the same instance, the first report normally wins. During cluster startup, however,
-    # no node has acted on its reported units yet. A unit whose components all run is then allowed to displace
-    # units that are only partly running.
+    # If two nodes report the same instance, the first report normally wins and the later unit is stopped.
+    # During cluster startup, however, no node has acted on the reports yet. A later unit whose components all
+    # run then wins over earlier units that are only partly running (their assignments are not `done`).
     displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
     if displaces and complete and not standby:
         while conflicts:
@@ -258,7 +259,9 @@ def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time
 def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
     unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
     if not any(one.serial <= report.serial for one in table.unit_assignments[unit.number].values()):
-        return  # a duplicate, or the unit had no assignment
+        # The report ends the assignments up to its `serial`, and none is left. Either the report is a
+        # duplicate, or the unit had no assignment.
+        return
     note_failure(table, unit, time)
     release(table, unit, time, reason, report.serial)
     state.presence, state.since, state.note = Presence.UNINSTANTIATED, time, reason
@@ -318,9 +321,11 @@ def set_admin_state(table: Table, target: EntityRef, state: Admin) -> None:
 def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) -> None:
     """Set the nodes that are in maintenance to `nodes`.
 
-    A node that leaves maintenance is marked `unleased` until it confirms that its lease is enforced again.
-    During cluster startup this includes nodes that have not reported yet, unless `restored` is set.
-    `restored` means that `nodes` comes from a state file, which has its own list of `unleased` nodes.
+    A node that leaves maintenance may still run services without a lease, so it is marked `unleased` until it
+    confirms that its lease is enforced again.
+
+    During cluster startup it is unknown what the absent nodes run, so they are marked too. `restored` turns
+    that off: `nodes` then comes from a state file, which has its own list of `unleased` nodes.
     """
     unknown = not restored and table.phase is Phase.GATHERING
     if table.maintenance - nodes:
