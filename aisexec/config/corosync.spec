@@ -294,7 +294,8 @@ function_name = choice('on', 'off', default='off', change=live)
 blackbox = choice('on', 'off', default='on', change=start)
 # Size of the flight recorder. corosync always uses 8 MB.
 blackbox_size = u32(min=16384, max=67108864, default=1048576, unit=bytes, change=start)
-# A log destination in a file without a nodelist: file, stderr or syslog. Repeat the key for several.
+# Where to send the log: file, stderr or syslog. Repeat the key for each destination. The key applies only if
+# corosync.conf has no nodelist.
 logoutput = texts(default=None, change=reload)
 
 # Logging settings for one subsystem.

@@ -51,7 +51,7 @@ def _row(info: KeyInfo) -> str:
         doc += f" Only with transport {' or '.join(info.on)}."
     change = _CHANGE[info.change]
     if info.knet != info.change:
-        change += f", with knet {_CHANGE[info.knet]}"
+        change = f"{_CHANGE[info.knet]} with knet, otherwise {change}"
     return f"| `{info.key}` | {_kind(info)} | {default} | {change} | {doc} |"
 
 

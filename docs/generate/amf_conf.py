@@ -176,7 +176,8 @@ SERVICE_HOOKS: Final = {
     "on_standby": Key("COMMAND", "Runs on a node when that node becomes a standby for the service."),
     "on_failed": Key(
         "COMMAND",
-        "Runs on a node when the service, the service's network link or a node check has failed there.",
+        "Runs on a node when the service has failed there and has stopped. On a node that does not run the"
+        " service, it runs when the service's network link or a node check fails.",
     ),
     "on_stopped": Key(
         "COMMAND", "Runs on a node when an operator, an expired lease or a shutdown stops the service there."

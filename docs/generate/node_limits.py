@@ -81,7 +81,8 @@ CLUSTER: Final = (
     ),
     Limit(
         "Size of a journal file",
-        f"{size(journal.SEGMENT_BYTES_MIN)} to {size(journal.SEGMENT_BYTES_MAX)}",
+        f"{size(journal.SEGMENT_BYTES_MIN)} to {size(journal.SEGMENT_BYTES_MAX)}, depending on the size of"
+        " the durable state",
         f"A new file is started. All files together take about {journal.SEGMENT_ROOM} times the size of"
         " the durable state.",
     ),

@@ -73,9 +73,9 @@ def begin(map: Icmap, options: ExecutiveOptions) -> None:
 
 
 def triggers(map: Icmap, force_gather: Callable[[], None]) -> None:
-    """Create the keys that trigger an action when set to anything but "no".
+    """Create the keys that trigger an action.
 
-    Only `runtime.force_gather` is watched here; the flight recorder watches its own keys.
+    `runtime.force_gather` triggers when set to anything but "no". The flight recorder watches its own keys.
     """
     for key in (FORCE_GATHER, *BLACKBOX):
         map.set(key, IDLE)
