@@ -45,7 +45,7 @@ GROUPS: Final = (
     Limit(
         "Size of a CPG message in Python",
         size(library.MESSAGE_MAX),
-        "Sending fails, and a received message is dropped.",
+        "Sending a larger message fails. A receiver drops such a message.",
     ),
     Limit(
         "Partly received CPG messages of one Python handle",
@@ -55,10 +55,18 @@ GROUPS: Final = (
     Limit("Name of a CPG group", size(cpg_layout.GROUP_NAME_MAX), "Python raises `NameTooLongError`."),
     Limit("Members of all CPG groups", count(daemon.PROCESSES_MAX), returns("NO_RESOURCES", "Joining")),
     Limit("Members listed in one CPG event", count(daemon.CLIENT_EVENT_LIST_MAX), "The list is truncated."),
-    Limit("Pending join events in a group", count(daemon.JOIN_EVENTS_MAX), returns("TRY_AGAIN", "Joining")),
-    Limit("CPG iterations per client", count(daemon.ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
     Limit(
-        "Entries in all CPG iterations",
+        "Events that a group's pending joins will cause on a node (one per join and local member)",
+        count(daemon.JOIN_EVENTS_MAX),
+        returns("TRY_AGAIN", "Joining"),
+    ),
+    Limit(
+        "Open iterations (listings of groups and members) per client",
+        count(daemon.ITERATIONS_PER_CLIENT_MAX),
+        NO_RESOURCES,
+    ),
+    Limit(
+        "Entries in all open iterations",
         count(daemon.ITERATION_ENTRIES_MAX),
         "The daemon discards the iterations of the client that has the most entries.",
     ),
@@ -113,9 +121,9 @@ EVENTS: Final = (
         "Events are dropped, and subscribing returns `NO_RESOURCES`.",
     ),
     Limit(
-        "Deletions that the cluster remembers",
+        "Recent deletions that the cluster remembers",
         f"{count(evt.EVT_TOMBSTONES_MAX)} events, {evt.EVT_CHANNEL_TOMBSTONES_MAX} channels",
-        "Events and channels that were deleted earlier may reappear when a partition heals.",
+        "Older deletions are forgotten, so those events and channels may reappear when a partition heals.",
     ),
 )
 
@@ -126,7 +134,11 @@ CHECKPOINTS: Final = (
     setting("Open checkpoints per connection", "ckpt.opens", NO_RESOURCES),
     Limit("Size of a section", size(ckpt.CKPT_SECTION_BYTES_MAX), NO_RESOURCES),
     Limit("Size of a section id", size(ckpt_layout.SECTION_ID_MAX), NO_RESOURCES),
-    Limit("Iterations per client", count(ckpt.CKPT_ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
+    Limit(
+        "Open iterations (listings of sections) per client",
+        count(ckpt.CKPT_ITERATIONS_PER_CLIENT_MAX),
+        NO_RESOURCES,
+    ),
     Limit(
         "Unanswered requests per connection",
         f"{ckpt.CKPT_QUEUE_MAX} requests or {size(ckpt.CKPT_QUEUE_BYTES_MAX)}",
@@ -138,9 +150,9 @@ CHECKPOINTS: Final = (
         "The node is treated as having no checkpoints.",
     ),
     Limit(
-        "Deletions that the cluster remembers",
+        "Recent deletions that the cluster remembers",
         count(ckpt.CKPT_TOMBSTONES_MAX, "checkpoints"),
-        "Checkpoints that were deleted earlier may reappear when a partition heals.",
+        "Older deletions are forgotten, so those checkpoints may reappear when a partition heals.",
     ),
 )
 
@@ -155,7 +167,7 @@ LOCKS: Final = (
     ),
     Limit("Pending calls per connection", count(lck.LCK_CALLS_MAX), NO_RESOURCES),
     Limit(
-        "Unsent operations per node",
+        "Operations that a node has not yet sent to the cluster",
         f"{count(lck.LCK_UNSENT_MAX)} operations or {size(lck.LCK_UNSENT_BYTES_MAX)}",
         TRY_AGAIN,
     ),
@@ -165,9 +177,9 @@ LOCKS: Final = (
         "A deadlock is not detected, so the request waits until its timeout.",
     ),
     Limit(
-        "Jobs of `aisctl lock run --no-wait` that the cluster records as already run",
+        "Recent jobs of `aisctl lock run --no-wait` that the cluster records, so that each runs only once",
         f"{count(lck_job.JOBS_MAX)}, for {seconds(jobs.KEPT)} each",
-        "Further jobs are not recorded, so they may run on several nodes if the nodes' clocks differ.",
+        "Further jobs are not recorded. A node whose clock is behind may then run such a job again.",
     ),
 )
 
@@ -188,7 +200,7 @@ QUEUES: Final = (
     Limit(
         "Messages per `get_many`",
         f"{msg.MSG_MANY_MAX} messages or {size(msg.MSG_MANY_BYTES_MAX)}",
-        "The rest stay in the queue. A larger message is returned alone.",
+        "The rest stay in the queue. A single message above the size limit is returned on its own.",
     ),
     Limit("Jobs in a work queue", count(msg.MSG_JOBS_MAX), "The queue is full."),
     Limit("Unacknowledged jobs per worker", count(msg_work.PREFETCH_MAX), "A larger `prefetch` is refused."),
@@ -203,24 +215,26 @@ QUEUES: Final = (
         NO_RESOURCES,
     ),
     Limit(
-        "Unsent operations per node",
+        "Operations that a node has not yet sent to the cluster",
         f"{count(msg.MSG_UNSENT_MAX)} operations or {size(msg.MSG_UNSENT_BYTES_MAX)}",
         TRY_AGAIN,
     ),
     Limit(
-        "Deletions that the cluster remembers",
+        "Recent deletions that the cluster remembers",
         count(msg.MSG_UNLINKED_MAX, "queues"),
-        "Queues that were deleted earlier may reappear when a partition heals.",
+        "Older deletions are forgotten, so those queues may reappear when a partition heals.",
     ),
     Limit(
-        "Queue merges and node restarts that the cluster records to detect duplicate messages",
-        f"{msg.MSG_MOVED_MAX} merges of queues, {msg.MSG_INCARNATIONS_MAX} restarts per node",
+        "History that the cluster keeps to detect duplicate messages",
+        f"{msg.MSG_MOVED_MAX} merges of two queues with the same name,"
+        f" {msg.MSG_INCARNATIONS_MAX} restarts per node",
         "Messages that were already read may be delivered again.",
     ),
     Limit(
-        "Messages that a node records as rejected by a full queue",
+        "Recent rejections by a full queue that a node remembers",
         count(msg.MSG_REFUSED_MAX),
-        "A message that other nodes accepted just before a membership change may be lost.",
+        "Older rejections are forgotten. A message may then be lost if this node rejected it but other"
+        " nodes accepted it, which can happen just before a membership change.",
     ),
 )
 
@@ -228,7 +242,7 @@ STORE: Final = (
     Limit(
         "Size of the store",
         f"{count(kv.KEYS_MAX)} keys or {size(kv.STORE_BYTES_MAX)}",
-        "The store is full. Deletions and smaller values still work.",
+        "The store is full. You can still delete keys, and replace values with smaller ones.",
     ),
     Limit("Leases", count(kv.LEASES_MAX), "No further lease is granted."),
     Limit(
@@ -237,7 +251,7 @@ STORE: Final = (
         "A shorter time is rounded up, and a longer time is refused.",
     ),
     Limit("Size of a key", size(kv.KEY_BYTES_MAX), TOO_LARGE),
-    Limit("Keys and values in a request", size(kv.REQUEST_BYTES_MAX), TOO_LARGE),
+    Limit("Size of the keys and values in a request", size(kv.REQUEST_BYTES_MAX), TOO_LARGE),
     Limit(
         "Operations in a transaction",
         f"{kv.OPERATIONS_MAX} per branch, {count(kv.ITEMS_MAX)} in total, {kv.DEPTH_MAX} levels of nesting",
@@ -245,8 +259,8 @@ STORE: Final = (
     ),
     Limit(
         "Keys that a transaction reads",
-        f"{count(kv.KEYS_PER_CALL_MAX)}. The limit is reached sooner by reads that return only keys, and "
-        "by reads of old revisions.",
+        f"{count(kv.KEYS_PER_CALL_MAX)}. A key counts twice if it is read without its value. A read of an"
+        " old revision also counts four keys for each change since that revision.",
         TOO_MANY_OPERATIONS,
     ),
     Limit("Data that a transaction reads", size(answers.ANSWER_BYTES_MAX), TOO_LARGE),
@@ -274,25 +288,25 @@ STORE: Final = (
     Limit(
         "Unread events of a Python watch",
         f"{count(library.KV_WATCH_EVENTS_MAX)} events or {size(library.KV_WATCH_BYTES_MAX)}",
-        "The watch pauses, and later resumes from the history.",
+        "The watch pauses, and later fetches the missed events from the store's history.",
     ),
     Limit("Unread answers per client", count(answers.UNSENT_MAX), DISCONNECTED),
     Limit("Time for which a client reads none of its answers", seconds(answers.UNREAD_TIMEOUT), DISCONNECTED),
     Limit(
-        "Data written to the store while a client leaves an answer unread",
+        "Data that all clients write to the store while one client leaves an answer unread",
         size(answers.LAG_BYTES_MAX),
-        DISCONNECTED,
+        "That client is disconnected.",
     ),
 )
 
 GATEWAY: Final = (
     Limit(
-        "Connections of admitted clients",
+        "Connections that have passed the access check",
         count(gateway.CONNECTIONS_MAX),
         "Further clients get `too many requests`.",
     ),
     Limit(
-        "New connections that the gateway has not yet admitted",
+        "New connections that have not yet passed the access check",
         f"{gateway.HANDSHAKES_MAX}, for {seconds(gateway.HANDSHAKE_TIMEOUT)} each",
         "The oldest connection is closed.",
     ),
@@ -326,8 +340,8 @@ LIBRARIES: Final = (
     Limit(
         "Duration of a call through `libais.connect()`",
         seconds(library.CONNECTION_TIMEOUT),
-        "The call raises `TimeoutError`, up to"
-        f" {seconds(library.ANSWER_MARGIN + library.QUORUM_QUERY_TIMEOUT)} later if the daemon hangs.",
+        "The call raises `TimeoutError`. If the daemon hangs, the error comes up to"
+        f" {seconds(library.ANSWER_MARGIN + library.QUORUM_QUERY_TIMEOUT)} late.",
         "`timeout`",
     ),
     Limit(
@@ -343,7 +357,7 @@ LIBRARIES: Final = (
     ),
     Limit("Timers per C handle", count(c_timers()), NO_RESOURCES),
     Limit(
-        "Data that the SAM supervisor stores",
+        "Data that a program saves with SAM (Simple Availability Manager)",
         size(library.SAM_DATA_MAX),
         "The call raises `InvalidParamError`.",
     ),

@@ -22,7 +22,7 @@ TABLES: Final = node_limits.TABLES | data_limits.TABLES
 """The rows of each table, keyed by the name in its marker lines."""
 
 MEMORY: Final = {
-    "Each connection": f"40 KB, plus {size(ipc.READ_BYTES_MAX)} of deferred requests",
+    "Each connection": f"40 KB, plus {size(ipc.READ_BYTES_MAX)} for requests that are waiting to be handled",
     "Unread events and replies": size(ipc.QUEUES_TOTAL_BYTES_MAX),
     "Process group members and iterations": "80 MB",
     "Reassembly of messages": "2.3 MB per member, or 4.3 MB with knet",
@@ -31,7 +31,7 @@ MEMORY: Final = {
     ),
     "Send queues": f"2 x {size(totem.SEND_QUEUE_BYTES)}",
     "Received messages that await delivery": "64 MB",
-    "Log lines that wait for a blocked disk": "66 MB per log file",
+    "Log lines that cannot be written because the disk hangs": "66 MB per log file",
     "Retained and undelivered events": (
         f"{default('evt.retained_bytes')} + {default('evt.clients_bytes')} by default"
     ),

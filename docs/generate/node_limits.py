@@ -45,7 +45,7 @@ REJECTED: Final = "The file is rejected."
 CLUSTER: Final = (
     Limit("Nodes", count(totem.PROCESSOR_COUNT_MAX), "The configuration is rejected."),
     Limit(
-        "Addresses that a node learns without a nodelist",
+        "Node addresses that a node learns from the network, if there is no `nodelist`",
         count(totem.LEARNED_NODES_MAX),
         "Further nodes cannot join until the daemon restarts.",
     ),
@@ -92,7 +92,7 @@ CONFIGURATION: Final = (
     Limit("Size of a configuration file", size(config.FILE_SIZE_MAX), REJECTED),
     Limit("Length of a line in `corosync.conf`", size(config.LINE_LENGTH_MAX), REJECTED),
     Limit(
-        "Files that `aisctl config apply` distributes, with their previous versions",
+        "Total size of the files that `aisctl config apply` distributes and of their previous versions",
         f"{size(distribution.PACKED_FILES_BYTES_MAX)} compressed",
         "The change is refused. Copy the file to all nodes and reload instead.",
     ),
@@ -122,13 +122,13 @@ CONFIGURATION: Final = (
 FAILOVER: Final = (
     Limit("Size of a command with its environment", size(guard.LINE_MAX), "The command is not started."),
     Limit(
-        "A program's lines in the system log",
+        "Lines of a program's output that go to the system log",
         f"{count(system_log.BURST_LINES)} at once, then {system_log.LINES_PER_SECOND} per second",
         "Further lines are dropped, and the program is slowed down.",
     ),
     Limit("Program output kept for `aisctl status`", size(guard.OUTPUT_MAX), "Only the end is kept."),
     Limit(
-        "Processes in one monitoring request, including children",
+        "Processes that one `saAmfPmStart` call monitors, including child processes",
         count(watches.WATCHED_MAX),
         "Further processes are not monitored.",
     ),
@@ -143,14 +143,14 @@ FAILOVER: Final = (
         "The agent's command fails.",
     ),
     Limit(
-        "Actions that wait for one OCF resource",
+        "Actions of one OCF resource that are waiting to run",
         count(amf.AGENT_ACTIONS_MAX),
-        "Further notifications are skipped.",
+        "Further `notify` actions are skipped.",
     ),
     Limit(
-        "Stored administrative state, such as stopped services",
+        "Size of the file that saves administrative state, such as which services an operator has stopped",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
-        "A node that starts does not restore the administrative state.",
+        "The node does not restore that state when it starts.",
     ),
     Limit(
         "History of failovers and fencing",
@@ -165,13 +165,17 @@ FAILOVER: Final = (
     Limit("Alert recipients in `amf.conf`", count(alert_config.DESTINATIONS_MAX), REJECTED),
     Limit("Size of the settings of one alert", size(alert_config.ALERT_TEXT_MAX), REJECTED),
     Limit(
-        "Events that wait for one alert recipient",
+        "Events not yet sent to one alert recipient",
         count(alerts.ALERTS_QUEUED_MAX),
         "The oldest event is dropped.",
     ),
     Limit("Text of an alert", count(alerts.EVENT_TEXT_MAX, "characters"), "The text is truncated."),
     Limit("Hooks that run on a node at once", count(alerts.HOOKS_RUNNING_MAX), "Further hooks wait."),
-    Limit("Hooks that wait for one service", count(alerts.HOOKS_QUEUED_MAX), "The oldest hook is dropped."),
+    Limit(
+        "Hooks of one service that are waiting to run",
+        count(alerts.HOOKS_QUEUED_MAX),
+        "The oldest hook is dropped.",
+    ),
 )
 
 CLIENTS: Final = (
@@ -194,12 +198,13 @@ CLIENTS: Final = (
     Limit(
         "Size of one request, with its headers",
         size(totem.EXECUTIVE_MESSAGE_MAX),
-        "The call returns `INVALID_PARAM`. If the call has no reply, the client is disconnected.",
+        "The call returns `INVALID_PARAM`. If it is a call that never gets a reply, the client is"
+        " disconnected instead.",
     ),
     Limit("Name of a checkpoint, channel, lock or queue", size(sa.NAME_MAX), returns("INVALID_PARAM")),
     Limit("Send queue of a node", size(totem.SEND_QUEUE_BYTES), returns("TRY_AGAIN")),
     Limit(
-        "Unread events on a node",
+        "Unread events of all clients on a node",
         size(slow_readers.BEHIND),
         "The node slows the ring down, so that its clients can catch up.",
     ),
@@ -210,7 +215,7 @@ CLIENTS: Final = (
         " `TRY_AGAIN`.",
     ),
     Limit(
-        "Backlog of one client",
+        "Backlog (unread events and replies) of one client",
         f"{size(ipc.EVENT_QUEUE_BYTES_MAX)} of events, {size(ipc.RESPONSE_QUEUE_BYTES_MAX)} of replies",
         DISCONNECTED,
     ),
@@ -242,13 +247,17 @@ CMAP: Final = (
         f"{reconfiguring.TOTEM_KEYS_MAX} in {seconds(reconfiguring.TOTEM_KEYS_PERIOD)}",
         "Further changes are delayed.",
     ),
-    Limit("Iterations per client", count(daemon.CMAP_ITERATIONS_PER_CLIENT_MAX), NO_RESOURCES),
+    Limit(
+        "Open iterations (listings of keys) per client",
+        count(daemon.CMAP_ITERATIONS_PER_CLIENT_MAX),
+        NO_RESOURCES,
+    ),
     Limit(
         "Tracks (subscriptions to changes of keys)",
         f"{daemon.CMAP_TRACKS_PER_CLIENT_MAX} per client, {count(daemon.CMAP_TRACKS_MAX)} per node",
         NO_RESOURCES,
     ),
-    Limit("Tracks on statistics", count(daemon.STATS_TRACKS_MAX), NO_RESOURCES),
+    Limit("Tracks that subscribe to statistics", count(daemon.STATS_TRACKS_MAX), NO_RESOURCES),
 )
 
 LOGGING: Final = (
@@ -261,8 +270,8 @@ LOGGING: Final = (
     setting("Size of the flight recorder", "logging.blackbox_size", "The oldest records are overwritten."),
     Limit("Saved flight recordings", count(recorder.DUMPS_MAX), "The oldest recording is deleted."),
     Limit(
-        "Requested flight recordings",
-        f"{blackbox.REQUEST_BURST} at once, then one in {seconds(blackbox.REQUEST_INTERVAL)}",
+        "Requests to save a flight recording",
+        f"{blackbox.REQUEST_BURST} at once, then one every {seconds(blackbox.REQUEST_INTERVAL)}",
         "Further requests are combined and delayed.",
     ),
 )
@@ -306,7 +315,7 @@ IMPORTS: Final = (
     Limit(
         "Output of pcs or crmsh",
         f"{count(tree.LINES_MAX)} lines, {count(tree.WORDS_MAX)} words, {count(tree.UNKNOWN_MAX)}"
-        " unknown words",
+        " words that the importer does not understand",
         REJECTED,
     ),
     Limit("One statement of pcs or crmsh", count(tree.STATEMENT_MAX, "characters"), REJECTED),
@@ -315,7 +324,11 @@ IMPORTS: Final = (
         f"{count(settings.SETTINGS_MAX)} per resource or node, {count(settings.READS_MAX)} in total",
         REJECTED,
     ),
-    Limit("Resources and pairs of resources in all constraints", count(constraints.PAIRS_MAX), REJECTED),
+    Limit(
+        "Entries that Pacemaker's constraints expand to (one per resource or pair of resources)",
+        count(constraints.PAIRS_MAX),
+        REJECTED,
+    ),
     Limit(
         "keepalived's files",
         f"{count(lines.INCLUDED_FILES_MAX)} included files, {count(lines.LINES_MAX)} lines,"
@@ -334,7 +347,7 @@ IMPORTS: Final = (
         REJECTED,
     ),
     Limit(
-        "A script that keepalived tracks",
+        "Size of a keepalived check script that the importer reads",
         size(scripts.SCRIPT_SIZE_MAX),
         "The rest of the script is not examined.",
     ),
