@@ -22,9 +22,9 @@ fence_levels = text(default='', change=reload)
 # fail over. With no, the failover waits until the stop succeeds.
 fence_failed_stop = choice('yes', 'no', default='yes', change=reload)
 # With yes, a node's watchdog resets the node if a service cannot be stopped, or if a service still runs after
-# the node's lease has expired. Before the other nodes take over, they wait for the lease and then for twice
-# resources.watchdog_timeout. Self-fencing needs resources.watchdog_device, and either three nodes or a quorum
-# device.
+# the node's lease has expired. Before the other nodes take over, they wait for the lease to expire, and then
+# for twice resources.watchdog_timeout. Self-fencing needs resources.watchdog_device, and either three nodes
+# or a quorum device.
 self_fence = choice('no', 'yes', default='no', change=start)
 # With yes, a node of a two_node cluster takes over services when the other node stops responding, without
 # fencing that node. If only the network has failed, both nodes run the services (split brain).

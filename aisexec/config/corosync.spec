@@ -115,19 +115,20 @@ lease = u32(default=0, unit=ms, change=live)
 merge = u32(default=200, unit=ms, change=live)
 # Interval between checks of a network interface that is down.
 downcheck = u32(default=1000, unit=ms, change=live)
-# Number of token rotations for which a node may fail to receive a message. After that, a new membership is
-# formed.
+# If a node is still missing a message after this many token rotations, a new membership is formed.
 fail_recv_const = u32(default=2500, unit=rotations, change=live)
-# Number of token rotations without messages after which the ring is idle. A node then keeps the token for the
-# time set by the key hold. If seqno_unchanged_const is unset and all nodes run aisexec, the ring is idle as
+# The ring counts as idle after this many token rotations without messages. A node then keeps the token for
+# the time set by totem.hold. If seqno_unchanged_const is unset and all nodes run aisexec, the ring is idle as
 # soon as no node needs the token.
 seqno_unchanged_const = u32(default=30, unit=rotations, change=live)
-# Number of missed heartbeats after which the token counts as lost. 0 disables heartbeat detection.
+# Turns on heartbeat detection, which notices a lost token before the token timeout does. The token counts as
+# lost after this number * token_retransmit + max_network_delay. 0 disables heartbeat detection.
 heartbeat_failures_allowed = u32(default=0, change=live)
-# Maximum network delay assumed for heartbeat detection.
+# Time that heartbeat detection allows for network delay. See heartbeat_failures_allowed.
 max_network_delay = u32(default=50, unit=ms, change=live)
 # Maximum number of messages that all nodes together send per token rotation. If neither this key nor
-# max_messages is set and all nodes run aisexec, the nodes exceed the default as long as no packet is lost.
+# max_messages is set and all nodes run aisexec, the nodes may send more than the default number as long as no
+# packet is lost.
 window_size = u32(default=50, unit=messages, change=live)
 # Maximum number of messages that a node sends in one batch while it has the token. A node may send several
 # batches before it passes the token on. The limit for their total is window_size minus max_messages, which is
@@ -136,13 +137,14 @@ max_messages = u32(default=17, unit=messages, change=live)
 # Number of messages that a node may send just after it has passed the token on. With 0, a node sends all its
 # messages before it passes the token on.
 accelerated_window = u32(default=0, unit=messages, change=live)
-# Number of times that a node receives the token before it requests the retransmission of a missing message.
+# A node that is missing a message asks for its retransmission only after the token has come by this many
+# times.
 miss_count_const = u32(default=5, unit='token visits', change=live)
-# Drop packets from addresses that are not in the nodelist. knet and iba drop such packets even with the value
-# no. With knet, that value only turns off the log message about the dropped packets.
+# Drop packets from addresses that are not in the nodelist. Transports knet and iba always drop such packets.
+# On knet, setting this key to no only turns off the log message about the dropped packets.
 block_unlisted_ips = choice('yes', 'no', default='yes', change=live)
 # With yes, an idle node passes the token on at once while messages are being retransmitted, instead of
-# keeping it for the time set by the key hold.
+# keeping it for the time set by totem.hold.
 cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
 # Interval between path MTU discoveries.
 knet_pmtud_interval = u32(default=30, unit=s, change=live, on=knet)
@@ -172,8 +174,8 @@ broadcast = choice('yes', 'no', default='no', change=start, on=udp)
 # Multicast address. If it is unset, udp derives an address from cluster_name, and iba sends to each node
 # separately.
 mcastaddr = text(default=None, change=start, on='udp iba')
-# UDP port. The default is 5405 plus the link number. Transport udp also uses the port below this one for
-# sending, such as 5404. With iba, this is the port of the RDMA connection manager.
+# UDP port. The default is 5405 plus the link number. Transport udp also sends from this port minus 1, such as
+# 5404. With iba, this is the port of the RDMA connection manager.
 mcastport = u16(default=None, change=start, knet=reload)
 # Time to live of multicast packets.
 ttl = u8(default=1, change=start, on=udp)
@@ -316,7 +318,7 @@ debug = choice('on', 'off', 'trace', default=None, change=live)
 # Obsolete trace classes of corosync 1.x.
 tags = text(default=None, change=ignored)
 
-# Logging settings for one daemon, which the key name selects.
+# Logging settings that apply only to the named daemon.
 [[logging_daemon]]
 [[[__many__]]]
 # Name of the daemon to which the settings apply. For aisexec, the name is corosync.
@@ -362,8 +364,8 @@ last_man_standing_window = u32(default=10000, unit=ms, change=start)
 # With 1, one half keeps quorum when the cluster splits into two equal halves. It is the half that contains
 # auto_tie_breaker_node.
 auto_tie_breaker = u8(default=0, change=start)
-# The node whose half keeps quorum in an even split. The value is lowest (the node with the lowest id),
-# highest, or a list of node ids.
+# When the cluster splits evenly, the half that contains this node keeps quorum. The value is lowest (the node
+# with the lowest id), highest, or a list of node ids.
 auto_tie_breaker_node = text(default=None, change=start)
 # With 1, the expected votes are lowered when a node leaves cleanly.
 allow_downscale = u8(default=0, change=start)
@@ -379,7 +381,7 @@ leaving_timeout = u32(default=None, unit=ms, change=ignored)
 model = text(default=None, change=live)
 # Time after which the quorum device is considered lost if it has not voted.
 timeout = u32(default=10000, unit=ms, change=live)
-# Timeout of the quorum device during a membership change. It then applies instead of the key timeout.
+# Replaces quorum.device.timeout while a membership change is in progress.
 sync_timeout = u32(default=30000, unit=ms, change=live)
 # Number of votes that the quorum device has.
 votes = u32(default=None, unit=votes, change=live)
@@ -418,7 +420,8 @@ watchdog_device = text(default=None, change=start)
 # Time after which the watchdog resets a hung node, from 2 to 120 seconds.
 watchdog_timeout = u32(default=6, unit=s, change=live)
 # To monitor memory use or load, add a subsection memory_used (in percent) or load_15min, and set its key max.
-# The subsection's key recovery sets the action when max is exceeded: none, watchdog, reboot or shutdown.
+# In the same subsection, set recovery to the action to take when max is exceeded: none, watchdog, reboot or
+# shutdown.
 [[system]]
 ___many___ = text
 [[[__many__]]]

@@ -1,7 +1,8 @@
 # The key-value store and its etcd gateway. aisexec-gateway reads these settings only when it starts.
 [kv]
-# A key in the store whose value is a node name, such as Patroni's leader key. When two servers lose contact,
-# the named node fences the other one first.
+# A key in the store whose value is a node name, such as Patroni's leader key. When the nodes of a two-node
+# cluster lose contact, the named node fences first, and the other node delays its fencing (see
+# amf.fence_delay).
 leader_key = text(default='', change=reload)
 # URLs on which aisexec-gateway listens, separated by spaces or commas, such as http://127.0.0.1:2379 or
 # https://0.0.0.0:2379. http is allowed only on loopback. Without a URL, the gateway is off.

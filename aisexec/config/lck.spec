@@ -10,8 +10,8 @@ opens = u32(min=1, default=1024, change=reload)
 # Once a lock request has waited this long, no newer request may overtake it. This applies to both shared and
 # exclusive requests.
 fair_ms = u32(min=1, default=1000, unit=ms, change=reload)
-# Time that the lock holders in a deadlock get to release a lock. After this time, a waiting request fails.
-# Holders get this time only if they asked to be notified of waiting requests.
+# When a lock request causes a deadlock, the holders get this long to release a lock. If the deadlock remains,
+# the request fails. Holders get this time only if they asked to be notified of waiting requests.
 deadlock_ms = u32(min=1, default=500, unit=ms, change=reload)
 # With yes, a node of a two_node cluster grants locks when the other node stops responding, without fencing
 # that node. If only the network has failed, both nodes can grant the same lock (split brain).

@@ -43,7 +43,8 @@ STEPS: Final = {
         "Runs an [OCF resource agent](../operating/amf.md#ocf-resource-agents).",
     ),
     "mount": Key(
-        "DEVICE DIRECTORY [TYPE [OPTIONS]]", "Mounts a file system. Mark it `noauto` in `/etc/fstab`."
+        "DEVICE DIRECTORY [TYPE [OPTIONS]]",
+        "Mounts a file system. Mark it `noauto` in `/etc/fstab`, so that it is not mounted at boot.",
     ),
     "address": Key(
         "ADDRESS/PREFIX [DEVICE]",
@@ -79,7 +80,7 @@ OPTIONS: Final = {
     STOP_COMMAND: Key(
         "COMMAND",
         "Stops the program with this [command](../operating/stopping.md#stop-commands) instead of SIGTERM."
-        " The command also runs before each start.",
+        " The command also runs before each start, to clean up after a crash.",
     ),
     "prepare": Key("COMMAND", "Runs a command that must succeed before each start."),
     "user": Key("NAME[:GROUP]", "Runs the program, its check and its stop command as this user.", "root"),
@@ -131,14 +132,15 @@ SERVICE: Final = {
     ),
     "optional": Key(
         "yes",
-        "If this service cannot run on the node of the services in `with`, this service stays stopped. "
-        "The cluster does not move those services to another node for it.",
+        "Keeps this service stopped if it cannot run on the same node as the services in its `with` line. "
+        "The cluster does not move those services to find a node that suits this one.",
         "`no`",
     ),
     "after": Key(
         "SERVICE ...",
         "Starts the service after these services, and stops it before them (ordering)."
-        " If one of these services has a copy on the same node, this service waits for that local copy.",
+        " If a listed service uses `copies` and has a copy on the same node, this service waits for that"
+        " copy.",
     ),
     "apart": Key(
         "SERVICE ...",
@@ -177,7 +179,8 @@ SERVICE_HOOKS: Final = {
     "on_failed": Key(
         "COMMAND",
         "Runs on a node when the service has failed there and has stopped. On a node that does not run the"
-        " service, it runs when the service's network link or a node check fails.",
+        " service, the hook runs when a node check fails, or when the network device for one of the service's"
+        " virtual IPs fails.",
     ),
     "on_stopped": Key(
         "COMMAND", "Runs on a node when an operator, an expired lease or a shutdown stops the service there."
@@ -235,8 +238,8 @@ TEST_OPTIONS: Final = {
     ),
     "if_all_fail": Key(
         "stop",
-        "The service never runs where the check fails, so it stops if the check fails on all nodes. With "
-        "`stay`, the service keeps running in that case.",
+        "Sets what happens if the check fails on all nodes. With `stay`, the service keeps running. With "
+        "`stop`, the service stops, and never runs on a node where the check fails.",
         "`stay`",
     ),
 }
