@@ -1,6 +1,6 @@
 """Regenerate the manual's statistics, metrics and event tables.
 
-    python -m aisexec_tools.monitoring.exporter.document
+python -m aisexec_tools.monitoring.exporter.document
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def facts() -> Iterator[str]:
     """Yield the table of the metrics that do not come from a statistics key."""
     yield from ("| metric | labels | meaning |", "|---|---|---|")
     yield f"| `{PREFIX}up` |  | 1 while the daemon responds |"
-    yield f"| `{PREFIX}reading_age_seconds` |  | Seconds since the daemon was last polled |"
+    yield f"| `{PREFIX}reading_age_seconds` |  | Seconds since the exporter last polled the daemon |"
     for fact in FACTS:
         yield f"| `{fact.metric}` | {', '.join(fact.labels)} | {fact.meaning} |"
 

@@ -168,40 +168,42 @@ FACTS: Final = (
     Fact(
         "program_connections",
         ("service", "program"),
-        f"Client connections by service and program; programs beyond the first {PROGRAMS_MAX} are counted as"
-        f" {OTHERS}",
+        f"Client connections by API (the `service` label) and program; the {PROGRAMS_MAX} programs with the"
+        f" most connections are named, and the rest are counted as {OTHERS}",
         lambda reading: ((place, connections) for place, connections, _ in _programs(reading)),
     ),
     Fact(
         "program_waiting_events",
         ("service", "program"),
-        "Events queued for the program that it has not read yet",
+        "Queued events that the program has not read yet",
         lambda reading: ((place, waiting) for place, _, waiting in _programs(reading)),
     ),
     Fact(
         "cluster_health",
         ("state",),
-        "1 if this node sees the cluster in the labelled state: healthy, degraded, failed, stopped or"
-        " unknown",
+        "1 if this node sees the cluster in the state that the `state` label names: healthy, degraded,"
+        " failed, stopped or unknown",
         lambda reading: _one_of((), reading.health.state),
     ),
     Fact(
         "durable_health",
         ("state",),
-        "1 if this node's durable storage is in the labelled state: healthy, degraded, failed, stopped or"
-        " unknown",
+        "1 if this node's durable storage is in the state that the `state` label names: healthy, degraded,"
+        " failed, stopped or unknown",
         lambda reading: _one_of((), reading.health.durable.state),
     ),
     Fact(
         "node_state",
         ("node", "name", "state"),
-        "1 if the node is in the labelled state: online, standby, maintenance, lost, off or unknown",
+        "1 if the node is in the state that the `state` label names: online, standby, maintenance, lost,"
+        " off or unknown",
         _node_states,
     ),
     Fact(
         "service_health",
         ("service", "state"),
-        "1 if the service is in the labelled state: healthy, degraded, failed, stopped or unknown",
+        "1 if the service is in the state that the `state` label names: healthy, degraded, failed, stopped"
+        " or unknown",
         _service_states,
     ),
     Fact(
@@ -220,7 +222,8 @@ FACTS: Final = (
     Fact(
         "service_waits_seconds",
         ("service", "node", "part"),
-        "Seconds for which a step of the service has been starting or stopping",
+        "Seconds for which a step of the service, such as a program or a virtual IP, has been starting or"
+        " stopping; the `part` label names the step",
         _parts,
     ),
 )

@@ -186,7 +186,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.surveys",
-        "* memberships that were formed after the nodes had tested which of them can reach each other",
+        "* rings that were formed after the nodes had tested which of them can reach each other",
         "totem_surveys_total",
     ),
     Statistic(
@@ -201,15 +201,17 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.srp.exclusions",
-        "* number of times nodes were excluded because of broken links",
+        "* number of times that nodes were excluded from the ring because of broken links",
         "totem_exclusions_total",
     ),
     Statistic(
-        "stats.srp.excluded", "* nodes currently excluded because of broken links", "totem_excluded_nodes"
+        "stats.srp.excluded",
+        "* nodes currently excluded from the ring because of broken links",
+        "totem_excluded_nodes",
     ),
     Statistic(
         "stats.srp.excluded_ignored",
-        "* frames ignored because their sender is excluded",
+        "* frames ignored because their sender is excluded from the ring",
         "totem_excluded_frames_total",
     ),
     Statistic(
@@ -220,8 +222,8 @@ STATISTICS: Final = (
     Statistic("stats.pg.msg_reserved", "frames in the send queue (u32)", "totem_send_queue_frames"),
     Statistic(
         "stats.schedmiss.0.timestamp",
-        "time of the daemon's last scheduling pause, in milliseconds since 1970; indexes 1 to 9 hold"
-        " earlier pauses",
+        "time of the last scheduling pause (a period in which the daemon did not get to run), in"
+        " milliseconds since 1970; `stats.schedmiss.1` to `stats.schedmiss.9` hold earlier pauses",
         "not_scheduled_timestamp_seconds",
         MILLI,
     ),
@@ -271,7 +273,8 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.net.handshakes_sent",
-        "* handshake frames sent; the nodes of an encrypted cluster use them to prove that they are alive",
+        "* handshake frames sent; in an encrypted cluster, a node uses them to prove that its traffic is"
+        " not a replay",
         "network_handshakes_total",
     ),
     Statistic("stats.net.own_echoes", "* multicasts that this node sent and the kernel returned to it"),
@@ -356,8 +359,8 @@ STATISTICS: Final = (
     Statistic("stats.loop.gap_us_sum", "* sum of the times between polls"),
     Statistic(
         "stats.loop.gap_us_longest.{cause=KIND}",
-        "* longest time in microseconds between two polls of the sockets, by cause; times below 1 ms are"
-        " ignored",
+        "* longest time in microseconds for which the daemon did not poll its sockets, by cause; times"
+        " below 1 ms are ignored",
         "loop_gap_longest_seconds",
         MICRO,
     ),
@@ -369,7 +372,7 @@ STATISTICS: Final = (
     Statistic("stats.loop.frames_per_receive_sum", "* total frames read in batches"),
     Statistic(
         "stats.loop.waits_for_readers",
-        "* number of times the token was held longer because local clients read too slowly",
+        "* number of times that this node delayed the token because local clients read too slowly",
         "loop_waits_for_readers_total",
     ),
     Statistic("stats.gc.collections", "* Python garbage collections", "gc_collections_total"),
@@ -388,7 +391,8 @@ STATISTICS: Final = (
     Statistic("stats.gc.us_each_sum", "* sum of the garbage collection times"),
     Statistic(
         "stats.gc.not_after_token",
-        "* garbage collections that could not wait until this node had passed the token on",
+        "* garbage collections that Python started by itself; normally the daemon starts them just after"
+        " it has passed the token on",
         "gc_not_after_token_total",
     ),
     Statistic("stats.ipcs.global.active", "open client connections", "connections"),
@@ -430,10 +434,13 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.ipcs.global.events_per_notification_below_{le=N}",
-        "* histogram of the events delivered to a client per notification",
+        "* histogram of the events delivered each time that the daemon wakes a client",
         "loop_events_per_notification",
     ),
-    Statistic("stats.ipcs.global.events_per_notification_sum", "* total events delivered with notifications"),
+    Statistic(
+        "stats.ipcs.global.events_per_notification_sum",
+        "* total events counted in the `events_per_notification` histogram",
+    ),
     Statistic(f"{CLIENT}procname", "the client's process name (str)"),
     Statistic(
         f"{CLIENT}{{what:requests,responses,dispatched}}",
@@ -465,23 +472,30 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.cfg.reload_files_broken",
-        "* reloads that found errors in this node's files",
+        "* reloads that found errors in this node's configuration files",
         "cfg_reload_files_broken_total",
     ),
     Statistic("stats.cpg.groups", "* process groups in the cluster", "cpg_groups"),
     Statistic("stats.cpg.processes", "* members of process groups in the cluster", "cpg_processes"),
     Statistic(
         "stats.cpg.joins_put_off",
-        "* requests to join a process group that were answered with TRY_AGAIN",
+        "* requests to join a process group that the daemon answered with TRY_AGAIN",
         "cpg_joins_put_off_total",
     ),
     Statistic(
         "stats.cpg.iterations_dropped",
-        "* listings of process groups that the daemon discarded because a limit was reached",
+        "* open listings of process groups (CPG iterations) that the daemon discarded because all listings"
+        " together had too many entries",
         "cpg_iterations_dropped_total",
     ),
-    Statistic("stats.evs.groups", "* EVS groups joined by clients on this node", "evs_groups"),
-    Statistic("stats.evs.joined", "* EVS group memberships of clients on this node", "evs_memberships"),
+    Statistic(
+        "stats.evs.groups", "* distinct EVS groups that clients on this node have joined", "evs_groups"
+    ),
+    Statistic(
+        "stats.evs.joined",
+        "* EVS group memberships of clients on this node; a group counts once for each client in it",
+        "evs_memberships",
+    ),
     Statistic("stats.evt.channels", "* event channels in the cluster", "evt_channels"),
     Statistic("stats.evt.retained_events", "* retained events in the cluster", "evt_retained_events"),
     Statistic("stats.evt.retained_bytes", "* bytes of retained events", "evt_retained_bytes"),
@@ -529,7 +543,8 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.amf.units_failed",
-        "* failed service units in the cluster; a unit gets no work until its failure is cleared",
+        "* failed service units in the cluster; a unit is a service's instance on one node, and cannot"
+        " become active or standby until its failure is cleared",
         "amf_failed_units",
     ),
     Statistic(
@@ -544,7 +559,8 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.amf.takeover_ms_last",
-        "* milliseconds for which the service was not active during the last takeover",
+        "* duration of the last takeover: the milliseconds for which the affected service was not active"
+        " on any node",
         "amf_takeover_last_seconds",
         MILLI,
     ),
@@ -556,12 +572,16 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.amf.lease_ms_left",
-        "* milliseconds for which this node may keep its services if it loses contact now (the remaining"
-        " lease)",
+        "* milliseconds for which this node may keep its services if it is cut off from the majority now"
+        " (the remaining lease)",
         "amf_lease_seconds",
         MILLI,
     ),
-    Statistic("stats.lck.resources", "* lock names open in the cluster", "lck_resources"),
+    Statistic(
+        "stats.lck.resources",
+        "* lock resources (named locks) that programs in the cluster have open",
+        "lck_resources",
+    ),
     Statistic("stats.lck.locks", "* locks held in the cluster", "lck_locks"),
     Statistic("stats.lck.waiting", "* lock requests waiting in the cluster", "lck_waiting_requests"),
     Statistic("stats.lck.granted", "* locks granted to clients on this node", "lck_granted_total"),
@@ -573,7 +593,7 @@ STATISTICS: Final = (
         "* lock requests from clients on this node that were refused because of a deadlock",
         "lck_deadlocks_total",
     ),
-    Statistic("stats.lck.lost", "* locks lost by clients on this node", "lck_lost_total"),
+    Statistic("stats.lck.lost", "* locks that were taken away from clients on this node", "lck_lost_total"),
     Statistic("stats.msg.queues", "* message queues in the cluster", "msg_queues"),
     Statistic("stats.msg.groups", "* queue groups in the cluster", "msg_queue_groups"),
     Statistic("stats.msg.messages", "* messages waiting in queues", "msg_waiting_messages"),
@@ -618,7 +638,7 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.durable.changes_unsaved",
-        "* uncommitted durable changes that clients are waiting for",
+        "* changes to durable state that are not committed yet, and that clients are waiting for",
         "durable_unsaved_changes",
     ),
     Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),

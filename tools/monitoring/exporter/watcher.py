@@ -107,6 +107,6 @@ class Watcher:
         """Yield the metrics for a Prometheus scrape."""
         age = time.monotonic() - self._read_at
         yield GaugeMetricFamily(
-            f"{PREFIX}reading_age_seconds", "Seconds since the daemon was last polled", age
+            f"{PREFIX}reading_age_seconds", "Seconds since the exporter last polled the daemon", age
         )
         yield from of_reading(self._reading if age < SILENCE_MAX else None, self._figures)

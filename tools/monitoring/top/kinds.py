@@ -17,7 +17,7 @@ class Kind(Enum):
     RETURNED = (
         "NODE left and rejoined",
         "The node left the cluster and rejoined: its daemon restarted, or it lost contact with this node.",
-        "If it was not restarted, check the logs of both nodes for the cause.",
+        "If nobody restarted the daemon, check the logs of both nodes for the cause.",
     )
     LEFT = ("NODE left: clean shutdown", "The node was shut down and announced that it was leaving.", "")
     LOST = (
@@ -29,8 +29,8 @@ class Kind(Enum):
         "message delivery paused for N s since ...",
         "The nodes had to agree on a new membership. No messages were delivered meanwhile, so clients"
         " waited.",
-        "If the pause is too long, see the log for the duration of each phase. `aisexec --explain` shows"
-        " the timeouts that determine the pause.",
+        "If the pause is too long, see the log, which shows how long each phase of the membership change"
+        " took. `aisexec --explain` shows the timeouts that determine the pause.",
     )
     LINK_DOWN = (
         "link N to NODE is DOWN",
@@ -50,8 +50,8 @@ class Kind(Enum):
     )
     STATE_WAITS = (
         "durable state is waiting for NODE",
-        "That node may have newer durable state. Clients cannot use durable state until it rejoins.",
-        "Start that node. If its data is permanently lost, run `aisctl state go-on`.",
+        "That node may have newer durable state. Clients cannot use durable state until that node rejoins.",
+        "Start that node. If its data is permanently lost, run `aisctl state go-on` to continue without it.",
     )
     STATE_GOES_ON = ("durable state is available again", "Clients can use durable state again.", "")
     DEVICE_SILENT = (
