@@ -24,7 +24,7 @@ TABLES: Final = node_limits.TABLES | data_limits.TABLES
 MEMORY: Final = {
     "Each connection": f"40 KB, plus {size(ipc.READ_BYTES_MAX)} for requests that are waiting to be handled",
     "Unread events and replies": size(ipc.QUEUES_TOTAL_BYTES_MAX),
-    "Process group members and iterations": "80 MB",
+    "Member lists of process groups, and open listings of them": "80 MB",
     "Reassembly of messages": "2.3 MB per member, or 4.3 MB with knet",
     "Frames kept for retransmission": (
         f"2 x ({count(totem.SORT_QUEUE_SIZE)} x (`netmtu` + 264 bytes) + 64 MB)"

@@ -269,7 +269,7 @@ def test_two_servers(site: Site) -> None:
     page.type("aisctl service move db beta", "alpha")
     page.type("aisctl service why db", "alpha", see="beta")
     page.type("systemctl restart corosync", "beta")
-    page.type("aisctl maintenance on", "alpha")
+    Page("upgrading", site).type("aisctl maintenance on", "alpha")
     on(site, "alpha", "aisctl maintenance off")
 
     for name in ("alpha", "beta"):

@@ -15,7 +15,9 @@ The comments use these terms:
     clear       a term is clear when all absent nodes are released
     settled     a term is settled if it has been clear, or continues a settled term
     witness     a member that still remembers a term, because it has not crashed since
-    doubted     a set of charters is doubted if a charter may have been lost with a disk
+    doubted     a set of charters is doubted if a charter may have been lost with a disk; every takeover
+                then needs proof
+    wait        what a term knows about an absent node: its deadline, and which of its uses are released
 
 The core has no state and sends nothing:
 

@@ -379,8 +379,8 @@ class Ledger(Service):
         facts, ring = self.facts, self.facts.ring
         if not ring.is_synchronised:
             # This node has not synchronised, so it misses the new term, in which the other members may act.
-            # It forgets its previous term, because as a witness it would later claim that no term had
-            # followed.
+            # It forgets its previous term, because otherwise, as a witness, it would later claim that no term
+            # had followed.
             facts.memory = Memory(facts.memory.charters, facts.memory.has_had_state)
             return
         continues = message.previous == facts.memory.term != NO_TERM

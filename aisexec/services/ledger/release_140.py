@@ -1,11 +1,11 @@
 """Keeps the members of release 1.4.0 serving during a rolling upgrade. The next release deletes this file.
 
-The old and the new protocol run side by side, and each makes its most cautious assumption about the other.
-The new rules treat an old member as having no ledger, and keep `is_doubted` set while it is present. This
-node's hello tells the old members that every takeover needs proof.
+The old and the new protocol run side by side, and both require proof for every takeover. New members do so
+because they treat an old member as having no ledger, which sets `is_doubted`. Old members do so because this
+node's hello tells them to.
 
-The ring therefore grants locks and starts services only while every node is a member or proven off. Otherwise
-it only keeps what its members hold.
+A mixed ring therefore grants locks and starts services only while every absent node is proven off. Until
+then, its members only keep the locks and services that they already have.
 """
 
 from __future__ import annotations
@@ -132,10 +132,12 @@ class Release140:
     def given_up(self, nodeid: int, use: Use) -> Use:
         """Return the uses that a member gives up with a leave message for `use`.
 
-        A 1.4.0 member sends no leave message for a kind of resource that it does not use. It would thus lack
-        proof for that kind, and be fenced when it stops for its upgrade. But a 1.4.0 member that can be
-        fenced always sends the lock service's leave message, and then stops using durable state. That message
-        therefore also gives up durable state, and AMF's services if the node hosts none.
+        A 1.4.0 member sends leave messages only for the kinds of resource that it uses. The other nodes would
+        have no proof for the remaining kinds, and would fence the member when it stops for its upgrade.
+
+        To avoid that, its leave message for locks also counts for durable state. If the member hosts no
+        services, the message counts for services too. This works because a 1.4.0 member that can be fenced
+        always sends that message, and then stops using durable state.
         """
         if use is not Use.LOCKS or nodeid not in self._context.previous_release:
             return use

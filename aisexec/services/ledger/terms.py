@@ -99,7 +99,10 @@ def device_is_witness(facts: Facts, witnesses: Iterable[Memory]) -> bool:
 
 
 def _joined(waits: Iterable[Wait]) -> tuple[Wait, ...]:
-    """Merge the witnesses' waits into one for each node, keeping every release and the longest times."""
+    """Merge the members' `Wait` entries into one for each absent node.
+
+    A use counts as released if any entry says so. The latest deadline and the longest stop time apply.
+    """
     found: dict[int, Wait] = {}
     for one in waits:
         other = found.setdefault(one.nodeid, one)
@@ -120,7 +123,11 @@ def _longest(*announced: StopTimes) -> StopTimes:
 
 
 def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
-    """Return the memory for a fresh term. Such a term may have missed others, and awaits all absent nodes."""
+    """Return the memory for a fresh term.
+
+    Absent nodes may have acted in terms that no member knows of, so each of them must be released before this
+    term is clear.
+    """
     ring, charters = facts.ring, united(one.charters for one in memories.values())
     charters = charters._replace(is_doubted=is_doubted(facts, memories, charters))
     until = now + takeover_time(charters.awaited_lease) + device_overlap(charters, ring.members)

@@ -373,9 +373,8 @@ class Supervisor:
             self.recheck()
 
     def _on_guard_ready(self) -> None:
-        # A request to stop the daemon may have arrived before the guard was ready. The daemon can still be
-        # running, because other services of the executive may delay its exit. So call `leave` again now, to
-        # keep units from starting before the exit.
+        # GUARD_READY sets the lifecycle to RUNNING even if the daemon has already been asked to stop. In that
+        # case, call `leave` again. Otherwise units could start while other services delay the daemon's exit.
         must_stop = not self._status.is_guard_ready and self._status.lifecycle is not Lifecycle.STARTING
         self._status.advance(LifecycleEvent.GUARD_READY)
         if must_stop:

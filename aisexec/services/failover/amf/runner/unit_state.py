@@ -413,8 +413,9 @@ class LocalUnit:
                 # does not rule that out, because the table may be outdated.
                 return True
             if one.done and one.may_be_active and table.conflicts(instance, number):
-                # This unit has confirmed its role, yet the table shows that another unit may be active for
-                # the same instance. This unit's assignment must therefore come from an outdated table.
+                # The scheduler never activates a unit while another may be active for the same instance. Yet
+                # this unit has confirmed its role, and the table shows such a conflict. The unit's assignment
+                # must therefore be out of date.
                 return True
             if one.done or not one.may_be_active:
                 continue
