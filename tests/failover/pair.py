@@ -304,7 +304,9 @@ class Pacemakers(Pair):
         nodes = [node.name for node in self.cluster.nodes.values()]
         self._pacemaker = Pacemaker(self.cluster)
         fences = "".join(FENCE.format(node=node, agent=NAME) for node in nodes)
-        check = f"{WEB} check {PORT}"
+        # The agent also runs the check right after a start, when the server may not listen yet. That would
+        # count as a failed start, so the check is repeated then.
+        check = f"until {WEB} check {PORT}; do [ $__OCF_ACTION = start ] || exit 1; sleep 0.02; done"
         resources = self.resources.format(address=VIRTUAL, program=self.program, check=check)
         about = {"fences": fences, "resources": resources, "constraints": self.constraints}
         self._pacemaker.configure(CIB.format(delay=DELAY, **about))
