@@ -39,7 +39,7 @@ html_theme = "furo"
 html_title = f"aisexec {VERSION}"
 html_static_path = ["static"]
 html_css_files = ["manual.css"]
-html_search_scorer = "search_scorer.js"
+html_search_scorer = str(Path(__file__).with_name("search_scorer.js"))
 html_show_copyright = False
 html_copy_source = False
 
