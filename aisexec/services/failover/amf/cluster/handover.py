@@ -70,7 +70,7 @@ class Handover:
             self.end()
 
     def end(self) -> None:
-        """End the handover for good, so that the node stops its remaining services itself (mode STOP).
+        """End the handover permanently, so that the node stops its remaining services itself (mode STOP).
 
         Resuming the handover would make the units follow their assignments again, and so restart those that
         have stopped meanwhile.
