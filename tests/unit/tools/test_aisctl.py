@@ -76,7 +76,8 @@ def test_the_manual_teaches_the_old_commands_only_as_such():
     teaching = {
         page.name for page in users if re.search(r"aisexec-(amf|lck|msg|state|rehearse)", page.read_text())
     }
-    assert teaching <= {"aisctl.md", "upgrading.md"}
+    # commands.md lists every manual page, and says that aisctl replaces these.
+    assert teaching <= {"aisctl.md", "commands.md", "upgrading.md"}
 
 
 def test_status_imports_neither_the_configuration_nor_rich():
