@@ -313,6 +313,13 @@ def test_quorum_device_moves_its_vote_only_after_its_timeout():
     assert 12 < results.times[0].worst < 20
 
 
+def test_move_waits_until_a_daemon_answers():
+    files = cluster("alpha beta gamma")
+    failures = (Failure("blackout", (1, 2, 3)), Failure("move", service="db"))
+    outcome = perform(Setting(files, durations((), read(files)[1])), Scenario(failures, seed=1, gap=1.0))
+    assert not outcome.effects[0].dead
+
+
 def test_replicated_services_and_their_dependants_are_skipped():
     replicas = "service pg {\n    agent = ocf:heartbeat:pgsqlms pgdata=/srv\n    standby = all\n}\n"
     users = "service entry {\n    address = 192.0.2.99/24\n    with = pg\n}\n"

@@ -143,8 +143,11 @@ def _crash(stage: RehearsedCluster, failure: Failure) -> None:
 
 
 def _move(stage: RehearsedCluster, failure: Failure) -> None:
-    """Move a service, as `aisctl service move` does."""
-    node = next(node for node in stage.nodes.values() if node.serving)
+    """Move a service, as `aisctl service move` does. The operator tries again until a daemon answers."""
+    node = next((node for node in stage.nodes.values() if node.serving), None)
+    if node is None:
+        stage.later(1.0, lambda: _move(stage, failure))
+        return
     entity = stage.cluster.instances[stage.group(failure.service).instances[0]].name
     node.clients.use(OPERATOR, SERVICE_NAME)
     node.clients.run_on_program(
