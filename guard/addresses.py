@@ -382,15 +382,17 @@ class Addresses:
         text, device = probe.held.text, probe.device
         if self._is_own(owner):
             return  # Linux answers for an address on every interface, and two may be on one segment
-        if is_probe and device.link_address < owner:
-            return  # this node wins the tie, and the other host backs off when it sees our probe
+        is_held = text in self._held
+        # A host that only probes backs off when our kernel answers it, or when it loses the tie to our probe.
+        if is_probe and (is_held or device.link_address < owner):
+            return
         self._finish(probe)
         action = "is also probing for it" if is_probe else "answers for it"
         why = f"{text} is in use: {owner.hex(':') or 'another host'} {action} on {device.name}"
-        if text not in self._held:
-            probe.on_failure(why if is_probe else f"{why}; {PROBE_ADVICE}")
-        elif not is_probe:
+        if is_held:
             self._resolve_conflict(probe, owner, why)
+        else:
+            probe.on_failure(why if is_probe else f"{why}; {PROBE_ADVICE}")
 
     def _is_own(self, link_address: bytes) -> bool:
         with suppress(OSError):

@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 from aisexec_guard.codec import decode_report, encode
@@ -72,6 +73,16 @@ class GuardClient:
     def pid(self):
         """The guard's process id. `self.process` is its waiting parent."""
         return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
+
+    @contextmanager
+    def paused(self):
+        """Stop the guard's process, so that none of its timers fires before the test has set the scene."""
+        pid = self.pid
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(pid, signal.SIGCONT)
 
     def kill(self):
         """Kill the guard and its parent together, so that neither can clean up."""

@@ -7,7 +7,7 @@ import uuid
 
 import pytest
 
-from aisexec_guard.addresses import ANNOUNCEMENTS
+from aisexec_guard.addresses import ANNOUNCEMENTS, RECHECK_DELAY
 from aisexec_guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
 from aisexec_tools.lab import Network
 from tests.harness.cluster import prefix
@@ -125,13 +125,33 @@ def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, famil
 def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, guards, family):
     network.unplug(2)
     assert both_add(guards, family) == [True, True]
-    network.plug_in(2)
+    with guards[0].paused(), guards[1].paused():  # the partition must end before the second probes
+        network.plug_in(2)
     hosts = [network.hosts[1], network.hosts[2]]
     wait_until(lambda: sum(has(host, family) for host in hosts) == 1, TIMEOUT, "one has given it up")
     keeps, loses = sorted((0, 1), key=lambda number: link_address(hosts[number]))
     assert has(hosts[keeps], family)
     assert f"is in use: {link_address(hosts[keeps])} answers for it" in guards[loses].expect(Ended).output
     assert answers(network, family)
+
+
+@pytest.mark.tier("ci", after=1)
+def test_probes_of_another_host_do_not_end_the_second_check(network, guards, family):
+    keeps, loses = sorted((0, 1), key=lambda number: link_address(network.hosts[number + 1]))
+    other, address = network.hosts[keeps + 1], f"{VIRTUAL[family]}/{LENGTH[family]}"
+    assert add(guards[loses], family) == ""
+    due = soon(RECHECK_DELAY)
+    with guards[loses].paused():
+        # The paused guard reads these probes when its second check has begun, and before any answer.
+        for _ in range(3):
+            assert "is in use" in add(guards[keeps], family)
+        other.ip("address", "add", address, "dev", "eth0", *(["nodad"] if family == 6 else []))
+        wait_until(lambda: soon(0) > due, TIMEOUT, "the second check is due")
+    try:
+        assert f"is in use: {link_address(other)} answers for it" in guards[loses].expect(Ended).output
+        assert not has(network.hosts[loses + 1], family)
+    finally:
+        other.ip("address", "delete", address, "dev", "eth0")
 
 
 @pytest.mark.tier("ci", after=1)

@@ -1,7 +1,5 @@
 """A lease that expires during a pause freezes the components, unless something cannot be frozen."""
 
-import os
-import signal
 import uuid
 from pathlib import Path
 
@@ -30,11 +28,10 @@ def start(guard, cleanup=()):
 
 def pause_beyond_the_lease(guard):
     assert guard.call(Run, "", ["true"], {}, [], TIMEOUT, answer=Ran).status == 0
-    os.kill(guard.pid, signal.SIGSTOP)
-    until = soon(PAUSE_MIN + 0.2)
-    guard.send(Lease(soon(0.0)))
-    wait_until(lambda: soon(0.0) > until, TIMEOUT, "the pause is long enough")
-    os.kill(guard.pid, signal.SIGCONT)
+    with guard.paused():
+        until = soon(PAUSE_MIN + 0.2)
+        guard.send(Lease(soon(0.0)))
+        wait_until(lambda: soon(0.0) > until, TIMEOUT, "the pause is long enough")
 
 
 def is_frozen(pid):
