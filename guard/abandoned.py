@@ -6,7 +6,6 @@ The guard's parent runs the cleanup commands and unmounts the file systems befor
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -16,7 +15,7 @@ from typing import Final
 
 from aisexec_guard.loop import now
 from aisexec_guard.mount_table import entry_at
-from aisexec_guard.mounts import RETRY_DELAY, SHUT_DOWN, SHUT_DOWN_DELAY, UNMOUNT, is_exclusive
+from aisexec_guard.mounts import RETRY_DELAY, SHUT_DOWN_DELAY, UNMOUNT, is_exclusive, shut_down_command
 from aisexec_guard.record import Record
 
 POLL_INTERVAL: Final = 0.02
@@ -68,7 +67,7 @@ def _release_mounts(record: Record) -> None:
                 time.sleep(RETRY_DELAY)
         else:
             if is_exclusive(record.mounts[-1], entry):
-                _has_succeeded(_spawn([sys.executable, "-I", "-S", "-c", SHUT_DOWN, directory]), now() + 1.0)
+                _has_succeeded(_spawn(shut_down_command(entry)), now() + 1.0)
             _has_succeeded(_spawn(["umount", "-l", directory]), now() + 1.0)
 
 

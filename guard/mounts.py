@@ -35,9 +35,18 @@ UNMOUNT: Final = 'sync -f "$0"; exec umount "$0"'
 
 SHUT_DOWN: Final = f"""\
 import fcntl, os, struct, sys
-fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY), {FS_IOC_SHUTDOWN}, struct.pack("I", 2))
+fd = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY)
+mount = open("/proc/self/fdinfo/%d" % fd, "rb").read().partition(b"mnt_id:")[2].split()[0]
+numbers = dict(line.split()[:3:2] for line in open("/proc/self/mountinfo", "rb"))
+if numbers.get(mount) != sys.argv[2].encode():
+    sys.exit("it is no longer mounted")
+fcntl.ioctl(fd, {FS_IOC_SHUTDOWN}, struct.pack("I", 2))
 """
-"""A script for FS_IOC_SHUTDOWN with NOLOGFLUSH (linux/fs.h). It runs in a child, as the ioctl may block."""
+"""A script for FS_IOC_SHUTDOWN with NOLOGFLUSH (linux/fs.h). It runs in a child, as the ioctl may block.
+
+An unmount may finish while the child starts. The directory then belongs to the file system underneath, often
+the root, so the script checks what it has opened. It does not use st_dev, which differs by btrfs subvolume.
+"""
 
 FSTAB_HINT: Final = ", and add noauto to its entry in /etc/fstab, if any"
 
@@ -225,14 +234,19 @@ class Mounts:
             if not status:
                 self._abandoned.add(directory)
                 self._log(f"Shut down file system {directory}: the lease expired before it was unmounted")
-                return
-            for pid, _ in users(directory):
-                send_signal(pid, signal.SIGKILL)
+            elif entry in entries():
+                for pid, _ in users(directory):
+                    send_signal(pid, signal.SIGKILL)
 
         key = f"{directory} "
         if key not in self._busy:
             self._busy.add(key)
-            self._run([sys.executable, "-I", "-S", "-c", SHUT_DOWN, directory], done)
+            self._run(shut_down_command(entry), done)
+
+
+def shut_down_command(entry: Entry) -> list[str]:
+    """Return a command that shuts a file system down, and fails if that is no longer mounted."""
+    return [sys.executable, "-I", "-S", "-c", SHUT_DOWN, entry.directory, entry.number]
 
 
 def _path(device: str) -> str:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_guard.mount_table import entries
+from aisexec_guard.mounts import shut_down_command
 from aisexec_guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
 from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
@@ -217,6 +219,19 @@ def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
     writer.wait()
     checked = subprocess.run(["e2fsck", "-fp", machine.disk], check=False, capture_output=True)
     assert checked.returncode in (0, 1), checked.stdout
+
+
+@pytest.mark.tier("ci")
+def test_shutdown_after_the_unmount_spares_the_file_system_underneath(machine):
+    """The test's disk stands for the root file system."""
+    assert machine.mount() == ""
+    inner = str(machine.place / "inner")
+    assert machine.run("mkdir", inner).wait() == 0
+    assert machine.run("mount", "-t", "tmpfs", "none", inner).wait() == 0
+    (entry,) = (one for one in entries(str(machine.namespace.pid)) if one.directory == inner)
+    assert machine.run("umount", inner).wait() == 0
+    assert machine.run(*shut_down_command(entry)).wait() == 1
+    assert machine.run("rmdir", inner).wait() == 0
 
 
 def test_next_guard_waits_for_a_busy_file_system_while_the_lease_is_valid(machine):
