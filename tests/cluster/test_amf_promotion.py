@@ -71,8 +71,11 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
 def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
     env.wait_for(1, 2, 3)
     nodes = env.cluster.nodes
-    nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
+    amf = [sys.executable, "-m", "aisexec_tools.amf.command"]
+    nodes[3].run([*amf, "move", "db", "node2"])
     env.wait_for(2, 1, 3)
+    # The old primary counts as a current replica again only after two writes to the nodes' disks.
+    wait_until(lambda: "node1" in nodes[1].run([*amf, "what-if", "node2"]), TIMEOUT, env.logs)
     nodes[2].kill()
     env.wait_for(1, 3)
     notified = "OCF_RESKEY_CRM_meta_notify_type=post"
