@@ -160,6 +160,7 @@ def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
     xb.expect(*ACTIVE)
     xa.command("state a")
     xa.expect("readiness 2, state 1, result 1")
+    amf.cluster[1].log.wait_for("story on x: active", TIMEOUT)  # Only a unit that has answered is a member.
     xa.command("track a")
     xa.expect("a has 1 members, error 1: a_in_x is 1")
     ya, yb = amf.component("a_in_y", 1), amf.component("b_in_y", 1)
