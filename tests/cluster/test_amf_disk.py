@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
 
@@ -52,8 +52,12 @@ class ServiceCluster:
         """Return the sequence of nodes that wrote to the disk, read where it is mounted."""
         for node in self.cluster.nodes.values():
             log = Path(f"/proc/{node.pid}/root{self.place}/log") if node.running else self.place / "log"
-            with suppress(FileNotFoundError):  # the node may unmount the disk at any moment
+            try:
                 return [name for name, _ in groupby(log.read_text().split())]
+            except OSError as error:
+                # The node may unmount the disk at any moment, and shuts it down if that takes too long.
+                if error.errno not in (errno.ENOENT, errno.EIO):
+                    raise
         return []
 
     def wait_for(self, *writers: str) -> None:
