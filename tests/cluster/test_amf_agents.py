@@ -82,8 +82,9 @@ def env(tmp_path: Path) -> Iterator[ServiceCluster]:
 def test_agents_are_monitored_restarted_and_moved(env: ServiceCluster) -> None:
     env.state(1).unlink()
     env.wait_for(1)
-    log = env.cluster.nodes[1].log.text(0)
-    assert "Dummy failed: it does not run: No process state file found; restarting it" in log
+    env.cluster[1].log.wait_for(
+        "Dummy failed: it does not run: No process state file found; restarting it", TIMEOUT
+    )
     env.cluster.nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "move", "db", "node2"])
     env.wait_for(2)
     os.kill(env.cluster.nodes[2].pid, signal.SIGKILL)
