@@ -56,7 +56,7 @@ def test_gateway_is_absent_while_its_daemon_is_stopped(node, url):
 
 
 @pytest.mark.tier("ci")
-def test_watch_gets_no_error_when_the_daemon_stops(node, monkeypatch):
+def test_watch_gets_no_error_when_the_daemon_stops(node, url, monkeypatch):
     """An error could reach the client before its connection is closed, and Go's would then not resume."""
     store, answers = Store(), Queue()
     monkeypatch.setenv("AISEXEC_SOCKET_DIR", str(node.directory))
@@ -72,6 +72,7 @@ def test_watch_gets_no_error_when_the_daemon_stops(node, monkeypatch):
     finally:
         job.kill()
     assert answers.empty()
+    wait_healthy(url)  # The module's gateway has lost the daemon too, and later tests use it.
 
 
 def test_watch_leaves_its_connection_open_like_etcd(url):
