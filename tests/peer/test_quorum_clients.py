@@ -7,7 +7,6 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -165,9 +164,13 @@ class Top:
         return self.latest()
 
 
-def displays(path: Path, number: int) -> bool:
-    """Return true if the monitor has printed the status exactly `number` times."""
-    return path.read_text().count("(local)") == number
+def wait_displays(paths: Sequence[Path], number: int) -> None:
+    """Wait until each monitor has printed the status exactly `number` times.
+
+    A monitor asks for the votes after it is notified, so the ring must not change before it has printed.
+    """
+    for path in paths:
+        wait_until(lambda path=path: path.read_text().count("(local)") == number, TIMEOUT, path.read_text)
 
 
 @pytest.mark.parametrize("mix", ["sa", variant("as")])
@@ -184,21 +187,21 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
         with (tmp_path / name).open("w") as output:
             monitors.append(cluster[1].popen([*command, "-m"], stdout=output, stderr=subprocess.STDOUT))
     texts = [tmp_path / name for name in ("stock", "ours")]
-    for path in texts:
-        wait_until(partial(displays, path, 1), TIMEOUT, path.read_text)
+    wait_displays(texts, 1)
     cluster[2].kill()
     lost = top.wait("quorum LOST")
     assert "no response" in lost["nodes"][1]["left"]["why"]
     assert (lost["nodes"][1]["status"], lost["quorate"]) == ("left", False)
+    wait_displays(texts, 2)
     cluster[2].start()
     cluster.wait_formed()
     back = top.wait("node2 joined")
     assert back["nodes"][1]["joins"] == 2
+    wait_displays(texts, 3)
     cluster[2].stop()
     cluster.wait_formed([1])
     top.wait("node2 left: clean shutdown")
-    for path in texts:
-        wait_until(partial(displays, path, 4), TIMEOUT, path.read_text)
+    wait_displays(texts, 4)
     cluster[1].stop()
     top.wait("the daemon is not running")
     assert [monitor.wait(TIMEOUT) for monitor in monitors] == [1, 1]
