@@ -175,12 +175,17 @@ def test_quorumtool_sets_votes_alike(pair: Pair, used: set[str]) -> None:
         [QUORUM, "-e", "2"],
         *after_waiting_for("Expected votes:   2"),
     ]
-    alike(pair, used, commands)
+    results = alike(pair, used, commands)
+    assert {result.status for result in results if result.command.startswith("timeout")} == {0}
 
 
 def after_waiting_for(line: str) -> list[list[str]]:
-    """Return commands that wait for a status line and then print the status. Votes change asynchronously."""
-    wait = f"until {QUORUM} -s | grep -q '{line}'; do sleep 0.02; done"
+    """Return commands that wait for a status line and then print the status.
+
+    A node shows new votes at once, but calculates the quorum only when its message about them is delivered.
+    """
+    sent, delivered = (f"$({CMAP} -qg runtime.services.votequorum.1.{way})" for way in ("tx", "rx"))
+    wait = f"until [ {sent} = {delivered} ] && {QUORUM} -s | grep -q '{line}'; do sleep 0.02; done"
     return [["timeout", "5", "sh", "-c", wait], [QUORUM, "-s"]]
 
 
