@@ -48,7 +48,7 @@ def test_metrics_follow_the_state_of_the_daemon(rings, kind: str) -> None:
     assert ("cpg_groups" in found) == (kind == "aisexec")
     other.kill()
     wait_until(lambda: metrics(node)["node_joined"][f"node{other.nodeid} {other.nodeid}"] == 0, 20, "it left")
-    assert metrics(node)["quorate"] == {"": 0}
+    wait_until(lambda: metrics(node)["quorate"] == {"": 0}, 20, "it has lost quorum")
     unknown = f"node{other.nodeid} {other.nodeid} unknown"
     wait_until(lambda: metrics(node)["node_state"][unknown] == 1, 20, "it does not know the other's state")
     assert metrics(node)["cluster_health"]["healthy"] == 0
