@@ -27,7 +27,7 @@
 static const SaTmrTimerAttributesT often = { SA_TIME_DURATION, MS, MS }, soon = { SA_TIME_DURATION, MS, 0 };
 
 static SaTmrHandleT handle;
-static int called, inside;
+static int called, inside, dispatching;
 
 static void wait_until(const int *number, int at_least)
 {
@@ -38,9 +38,14 @@ static void wait_until(const int *number, int at_least)
 /* `data` points to a counter that belongs to this timer alone. */
 static void count(SaTmrTimerIdT id, const void *data, SaUint64T expirations)
 {
+	static _Thread_local int was_called;
 	SaUint64T *last = (SaUint64T *)data;
 
 	(void)id;
+	/* Every thread must get a callback. One that started after saTmrFinalize would find no handle. */
+	if (!was_called++)
+		__atomic_add_fetch(&dispatching, 1, __ATOMIC_RELEASE);
+	wait_until(&dispatching, THREADS);
 	EXPECT(expirations > *last);
 	*last = expirations;
 	__atomic_add_fetch(&called, 1, __ATOMIC_RELEASE);
