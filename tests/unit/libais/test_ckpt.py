@@ -230,8 +230,11 @@ def test_the_loop_runs_while_a_call_waits(executive: ScriptedExecutive, handle: 
 
 def test_cancelled_open_leaves_nothing_open(executive: ScriptedExecutive, handle: ckpt.Handle) -> None:
     async def main() -> None:
+        opening = asyncio.create_task(handle.aopen("state"))
+        while executive.rings[0].pending() == 0:
+            await asyncio.sleep(0.001)
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(handle.aopen("state"), 0.02)
+            await asyncio.wait_for(opening, 0.02)
 
     asyncio.run(main())
     assert request_id(executive) == CkptRequest.CHECKPOINT_OPEN
