@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import gevent
 import pytest
@@ -89,6 +90,7 @@ def test_requests_are_rate_limited(
     env: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(blackbox, "REQUEST_INTERVAL", 0.2)
+    monkeypatch.setattr(blackbox, "time", SimpleNamespace(monotonic=lambda: 0.0))  # all requests come at once
     states: list[int] = []
     keys = Icmap()
     env.box.watch(keys, lambda: states.append(1))
