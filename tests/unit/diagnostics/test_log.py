@@ -242,6 +242,7 @@ def test_reconfigure_does_not_wait_for_old_file(
         store(output, data, count)
 
     monkeypatch.setattr(FileOutput, "_store", slowly)
+    monkeypatch.setattr(log_outputs, "DRAIN_SECONDS", 10.0)
     logger = Logger(to_file(tmp_path / "a"))
     logger.start_thread()
     logger.log("MAIN", INFO, "x")
