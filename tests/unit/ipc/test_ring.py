@@ -17,6 +17,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import FrameType
 
 import pytest
 
@@ -208,15 +209,20 @@ def test_signal_handler_can_interrupt_a_blocking_read(pair: tuple[Ring, Ring]) -
     class Alarm(Exception):
         pass
 
-    def handler(*_: object) -> None:
-        raise Alarm
+    def read() -> None:
+        pair[1].read(-1)
+
+    def handler(number: int, frame: FrameType | None) -> None:
+        if frame is not None and frame.f_code is read.__code__:
+            raise Alarm
 
     previous = signal.signal(signal.SIGALRM, handler)
-    signal.setitimer(signal.ITIMER_REAL, 0.05)
+    signal.setitimer(signal.ITIMER_REAL, 0.05, 0.05)  # the first signal may come before the read blocks
     try:
         with pytest.raises(Alarm):
-            pair[1].read(-1)
+            read()
     finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, previous)
     assert pair[0].write(b"still works")
     assert pair[1].read() == b"still works"

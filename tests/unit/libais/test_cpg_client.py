@@ -239,14 +239,19 @@ def test_signal_handler_may_interrupt_a_call(executive: ScriptedExecutive, conne
     def interrupt(number: int, frame: object) -> None:
         raise KeyboardInterrupt
 
-    before = signal.signal(signal.SIGALRM, interrupt)
+    def signal_the_caller() -> None:
+        executive.request()
+        signal.pthread_kill(caller, signal.SIGUSR1)
+
+    caller, thread = threading.get_ident(), threading.Thread(target=signal_the_caller)
+    before = signal.signal(signal.SIGUSR1, interrupt)
+    thread.start()
     try:
-        signal.setitimer(signal.ITIMER_REAL, 0.05)
         with pytest.raises(KeyboardInterrupt):
             connection.call(REQUEST)
     finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+        thread.join(TIMEOUT)
+        signal.signal(signal.SIGUSR1, before)
     executive.respond(CsError.BUSY)
     executive.respond(CsError.EXIST)
     assert RESPONSE_HEADER.unpack(connection.call(REQUEST)).error == CsError.EXIST
