@@ -74,10 +74,11 @@ def user(request):
 def job(user):
     """A script whose children have detached: own sessions, no parent and an empty environment."""
     word = str(uuid.uuid4())
-    waits = f"sh -c 'trap \"\" TERM HUP; while :; do sleep 1000; done' {word}"
+    waits = f"sh -c 'trap \"\" TERM HUP; echo; while :; do sleep 1000; done' {word}"
     job = Job(*shell(f"{waits} & setsid {waits} & (setsid env -i {waits} &) ; {waits}"), **user)
     job.word = word
-    wait_until(lambda: len(processes_with(word)) >= 4, TIMEOUT, "all run")
+    assert job.process.stdout.read(4) == "\n" * 4, "all ignore SIGTERM"
+    assert len(processes_with(word)) >= 4
     yield job
     job.process.kill()
     job.process.communicate()
