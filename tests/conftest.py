@@ -8,6 +8,7 @@ import itertools
 import os
 import signal
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from tests.harness import forking
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
+from tests.harness.process_group import never_orphaned
 from tests.harness.rings import Rings
 from tests.harness.scheduling import Scheduling, WorkerLock, arrange
 from tests.harness.tiers import TIERS, rank_of_file, ranks, seed_of
@@ -48,6 +50,10 @@ def pytest_configure(config):
     config.stash[ENVIRONMENT] = forking.environment()
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(WorkerLock(config))
+    else:
+        stack = ExitStack()
+        config.add_cleanup(stack.close)
+        stack.enter_context(never_orphaned())
 
 
 def pytest_xdist_make_scheduler(config, log):

@@ -54,6 +54,15 @@ def shell(script):
     return ["/bin/sh", "-c", script]
 
 
+def is_paused(pid):
+    return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
+
+
+def pause(pid):
+    os.kill(pid, signal.SIGSTOP)
+    wait_until(lambda: is_paused(pid), TIMEOUT, "the process is paused")
+
+
 @pytest.fixture
 def user(request):
     """Start the wrapper, passing any options on to Popen."""
@@ -153,6 +162,17 @@ def run(*argv, **options):
 
 def test_background_processes_may_finish():
     assert run(*shell("(sleep 0.3; echo late) & echo here; exit 3")) == (3, "here\nlate\n")
+
+
+def test_end_of_a_command_leaves_other_tests_processes_paused():
+    """This checks tests.harness.process_group, which matters where pytest runs without job control."""
+    with subprocess.Popen(["sleep", "60"]) as paused:
+        try:
+            pause(paused.pid)
+            run("/bin/true")
+            assert is_paused(paused.pid)
+        finally:
+            paused.kill()
 
 
 def test_stdin_environment_and_directory_are_inherited(monkeypatch, tmp_path):
