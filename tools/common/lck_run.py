@@ -113,7 +113,8 @@ class Command:
             poller.register(self._lock.fileno(), select.POLLIN)
             while not self._lock.lost and (next_check := self._lease.next_check()):
                 ready = dict(poller.poll(1000 * next_check))
-                if self._channel.fileno() in ready and not self._receive():
+                # If this process was slow, the guard may have stopped the command because the lock is lost.
+                if self._channel.fileno() in ready and not self._lock.lost and not self._receive():
                     return False
         except (BadHandleError, LibraryError):
             pass  # the daemon has exited

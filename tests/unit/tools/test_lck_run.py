@@ -136,9 +136,11 @@ def test_lock_loss_stops_all_processes_without_root(job):
 
 
 def test_lock_loss_while_the_wrapper_is_paused(job):
-    os.kill(job.process.pid, signal.SIGSTOP)
+    pause(job.process.pid)
     job.executive.send(b"x")
     ended(job)
+    os.kill(job.process.pid, signal.SIGCONT)
+    assert "LostError" in job.process.communicate(timeout=TIMEOUT)[1]
 
 
 def test_lock_loss_while_the_guard_is_paused(job):
