@@ -128,6 +128,8 @@ class Command:
     def _receive(self) -> bool:
         try:
             message = self._channel.recv(MESSAGE_MAX)
+        except ConnectionResetError:
+            return True  # the guard has exited without reading a signal, and its last messages follow
         except OSError:
             return False
         if not message:

@@ -10,9 +10,13 @@ import time
 import uuid
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from aisexec_guard.foreground import ReportKind
+from aisexec_tools.common.lck_lease import LeaseWatch
+from aisexec_tools.common.lck_run import Command
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, processes_with
 
@@ -249,3 +253,16 @@ def test_signal_that_arrives_while_the_command_starts_ends_it_and_frees_the_lock
     job.process.communicate(timeout=TIMEOUT)
     assert job.process.returncode == 128 + signal.SIGTERM
     wait_until(job.lock_is_free, TIMEOUT, "the lock is free")
+
+
+def test_exit_status_survives_a_signal_that_the_guard_has_not_read():
+    """Ctrl-C reaches the command directly, so the guard may be exiting when the wrapper forwards it."""
+    executive, connection = socket.socketpair()
+    lock = SimpleNamespace(lost=False, fileno=connection.fileno)
+    command = Command(["/bin/true"], {}, lock, LeaseWatch(lambda: 60.0))
+    with executive, connection, command._channel:
+        with command._guard_end as guard:
+            guard.send(bytes([ReportKind.ENDED]) + b"4")
+            command.signal(signal.SIGINT)
+        assert not command._receive_until_lost()
+    assert command._status == 4
