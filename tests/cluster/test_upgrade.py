@@ -297,7 +297,8 @@ def test_two_servers_upgrade_without_a_fence(
     assert (fence.off, "twice" in starts(notes)) == ([], False)
     before = starts(notes)
     lose_power(cluster, cluster[order[0]])  # the service has moved to the node that was upgraded first
-    wait_until(lambda: starts(notes).count("begins") > before.count("begins"), TIMEOUT, notes.read_text)
+    # The token timeout, consensus and fence_delay alone take 16 s.
+    wait_until(lambda: starts(notes).count("begins") > before.count("begins"), 2 * TIMEOUT, notes.read_text)
     assert (fence.off, "twice" in starts(notes)) == ([f"node{order[0]}"], False)
 
 
