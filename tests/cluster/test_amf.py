@@ -107,6 +107,12 @@ class WebCluster:
         lose_power(self.cluster, self.nodes[nodeid])
 
 
+@pytest.mark.parametrize(("asked", "nodes"), [(2.0, ["a", "b"]), (5.0, ["a", "b", "a", "b"])])
+def test_only_a_request_after_the_failover_shows_two_active_nodes(asked: float, nodes: list[str]) -> None:
+    times = [(0.0, 1.0, "a"), (3.0, 4.0, "b"), (asked, 6.0, "a"), (7.0, 8.0, "b")]
+    assert active_nodes([Answer(sent, received, node, node, 1) for sent, received, node in times]) == nodes
+
+
 @pytest.fixture
 def extra() -> str:
     """Return additional sections for corosync.conf."""

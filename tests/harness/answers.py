@@ -142,9 +142,13 @@ def without_stalls(answers: Sequence[Answer]) -> list[Answer]:
 def active_nodes(answers: Sequence[Answer]) -> list[str]:
     """Return the sequence of nodes that answered. Two nodes active at once would alternate in it."""
     names: list[str] = []
+    changed_at = 0.0
     for answer in answers:
-        if names[-1:] != [answer.node]:
+        # The previous node may have sent this answer before the change, to a thread that then lost the CPU.
+        is_late = names[-2:-1] == [answer.node] and answer.asked < changed_at
+        if names[-1:] != [answer.node] and not is_late:
             names.append(answer.node)
+            changed_at = answer.received
     return names
 
 
