@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from queue import Queue
 from typing import NamedTuple
 
 from aisexec_tools.lab import Host
@@ -26,6 +27,8 @@ ANSWER_TIME = 0.2
 """The timeout of one request, in seconds. A later answer counts as none."""
 STALL_MIN = 0.1
 """If no thread of the polling program has run for this many seconds, the machine has stalled."""
+UNWRITTEN_MAX = 10_000
+"""The most answers that wait to be written."""
 
 
 class Answer(NamedTuple):
@@ -77,13 +80,19 @@ def ask(address: str, port: int, clock: Clock) -> Answer | None:
     return Answer(asked, received, address, node, int(pid), stalled)
 
 
-def ask_for_ever(address: str, port: int, clock: Clock) -> None:
+def ask_for_ever(address: str, port: int, clock: Clock, answers: Queue[Answer]) -> None:
     while True:
         began = time.monotonic()
         if (answer := ask(address, port, clock)) is not None:
-            sys.stdout.write(json.dumps(answer) + "\n")
-            sys.stdout.flush()
+            answers.put(answer)
         time.sleep(max(0.0, began + INTERVAL - time.monotonic()))
+
+
+def write_for_ever(answers: Queue[Answer]) -> None:
+    """Write the answers. A polling thread must not wait for a busy disk, which would look like an outage."""
+    while True:
+        sys.stdout.write(json.dumps(answers.get()) + "\n")
+        sys.stdout.flush()
 
 
 class Observer:
@@ -155,8 +164,10 @@ def active_nodes(answers: Sequence[Answer]) -> list[str]:
 def main() -> None:
     port, *addresses = sys.argv[1:]
     clock = Clock()
+    answers: Queue[Answer] = Queue(UNWRITTEN_MAX)
+    threading.Thread(target=write_for_ever, args=(answers,)).start()
     for address in addresses:
-        threading.Thread(target=ask_for_ever, args=(address, int(port), clock)).start()
+        threading.Thread(target=ask_for_ever, args=(address, int(port), clock, answers)).start()
     clock.tick_for_ever()
 
 
