@@ -136,6 +136,7 @@ def env(tmp_path: Path, extra: str) -> Iterator[WebCluster]:
 @pytest.mark.alone
 def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) -> None:
     first = env.wait_for()
+    wait_until(lambda: env.checked.read_text() == str(first.pid), TIMEOUT, "a check that passes")
     os.kill(first.pid, signal.SIGKILL)
     second = env.wait_for(lambda answer: answer.pid != first.pid)
     assert env.outage() < 1
