@@ -2,11 +2,11 @@
 
 import os
 import shutil
+import signal
 import uuid
 
 import pytest
 
-from aisexec_guard.codec import encode
 from aisexec_guard.protocol import Ended, Ran, Run, Stop, Stopped, Unwatch, Watched, WatchUnit
 from tests.harness.systemd_bus import Bus, Systemd, Unit
 from tests.harness.wait import wait_until
@@ -154,13 +154,16 @@ def test_failure_while_systemd_was_unreachable_is_detected(guard, systemd):
     assert guard.expect(Ended).output == "has ended"
 
 
-def test_cancelled_start_stops_the_unit(guard, systemd):
+def test_cancelled_start_stops_the_unit(guard, systemd, bus):
     watch(guard, "other.service")
     guard.expect(Ended)
     systemd.units[WEB].is_slow = True
-    start = Run(next(guard.numbers), "unit", ["systemctl", "start", WEB], {}, [], 30.0)
-    guard.socket.sendall(encode(start) + encode(Stop(next(guard.numbers), "unit", 5.0)))  # before any answer
-    assert guard.expect(Stopped).problem == ""
+    bus.process.send_signal(signal.SIGSTOP)  # the stop must come before systemd's answer to the start
+    try:
+        guard.request(Run, "unit", ["systemctl", "start", WEB], {}, [], 30.0)
+        assert guard.call(Stop, "unit", 5.0, answer=Stopped).problem == ""
+    finally:
+        bus.process.send_signal(signal.SIGCONT)
     wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.calls, 20, "the call")
 
 
