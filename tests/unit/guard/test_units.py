@@ -181,4 +181,5 @@ def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called
     assert called.read_text() == f"stop {WEB}\n"
     bus.start()
     systemd.connect()
-    assert guard.expect(Watched).problem == ""
+    while problem := guard.expect(Watched).problem:  # the guard may have tried before the bus was back
+        assert problem.startswith("cannot connect to D-Bus")
