@@ -1,5 +1,6 @@
 """A private D-Bus with a minimal fake systemd that follows org.freedesktop.systemd1(5)."""
 
+import socket
 import subprocess
 import threading
 from contextlib import suppress
@@ -47,7 +48,11 @@ class Bus:
     def start(self):
         self._socket.unlink(missing_ok=True)
         self.process = subprocess.Popen(["dbus-daemon", f"--config-file={self._configuration}", "--nofork"])
-        wait_until(self._socket.exists, 20, "the bus")
+        wait_until(self._is_listening, 20, "the bus")
+
+    def _is_listening(self):
+        with socket.socket(socket.AF_UNIX) as client:
+            return client.connect_ex(str(self._socket)) == 0
 
     def stop(self):
         self.process.terminate()
@@ -84,7 +89,7 @@ class Systemd:
 
     def connect(self):
         """Connect to the bus. After `go`, this simulates a re-executed systemd."""
-        self._bus = open_dbus_connection(self._address)
+        self._bus = open_dbus_connection(self._address, auth_timeout=20)
         self._bus.send_and_get_reply(message_bus.RequestName(NAME))
         self._thread = threading.Thread(target=self._serve, args=(self._bus,), daemon=True)
         self._thread.start()
