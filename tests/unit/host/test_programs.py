@@ -23,7 +23,7 @@ from aisexec.services.base.programs import (
     Started,
     Stopped,
 )
-from aisexec_guard.protocol import Start, StartTimeout
+from aisexec_guard.protocol import HUNG_BEFORE_EXEC, Start, StartTimeout
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import alive, processes_with
 
@@ -83,7 +83,8 @@ def test_run_start_and_stop(service):
     programs.run(1, "web", shell("echo $WHO; exit 4"), TIMEOUT)
     assert service.next() == Ran(1, 4, False, "web")
     programs.run(2, "web", shell("exec sleep 1000"), 0.1)
-    assert service.next() == Ran(2, -signal.SIGKILL, True, "")
+    # On a busy machine the timeout can expire before the shell is executed, and the guard then says so.
+    assert service.next() in [Ran(2, -signal.SIGKILL, True, output) for output in ("", HUNG_BEFORE_EXEC)]
     programs.start(3, "web", shell("sleep 0.1; echo end; exit 5"))
     assert [service.next(), service.next()] == [Started(3, ""), Ended(3, 5, "end")]
     programs.start(4, "web", shell("exec sleep 1000"))
