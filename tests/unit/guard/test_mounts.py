@@ -77,7 +77,7 @@ class Machine:
     def shell_in(self, directory):
         """Start a process outside the guard's control that keeps `directory` busy."""
         shell = self.run("sh", "-c", f"cd {directory} && exec sleep 1000")
-        wait_until(lambda: os.readlink(f"/proc/{shell.pid}/cwd") == str(directory), TIMEOUT, "it is there")
+        wait_until(lambda: Path(f"/proc/{shell.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it is there")
         return shell
 
 
