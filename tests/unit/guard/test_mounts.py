@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_guard import launch
 from aisexec_guard.mount_table import entries
 from aisexec_guard.mounts import shut_down_command
 from aisexec_guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
@@ -140,14 +141,21 @@ def test_unmount_fails_while_another_namespace_has_the_mount(machine):
     wait_until(lambda: machine.unmount() == "", TIMEOUT, "it is free")
 
 
-def test_programs_are_killed_before_the_unmount_on_lease_expiry(machine):
+@pytest.fixture
+def late_shutdown(monkeypatch):
+    """Give new guards more time to unmount, because a busy disk can take over half a second to sync."""
+    setting = f"import aisexec_guard.mounts as mounts; mounts.SHUT_DOWN_DELAY = {TIMEOUT / 2}"
+    monkeypatch.setattr(launch, "START", launch.START.replace("main()", f"{setting}; main()"))
+
+
+def test_programs_are_killed_before_the_unmount_on_lease_expiry(late_shutdown, machine):
     assert machine.mount() == ""
     command = ["/bin/sh", "-c", f"cd {machine.place}; trap '' TERM; while :; do echo >>file; done"]
     machine.guard.call(Start, "web", command, {}, [], answer=Started)
     machine.guard.send(Lease(soon(0)))
     assert machine.guard.expect(Clean).reason == "the lease expired"
     assert not machine.mounted()
-    assert not any("Shut down" in notice for notice in machine.guard.notices)
+    assert not any("Shut down" in notice or "is used by" in notice for notice in machine.guard.notices)
 
 
 def register_cleanup(machine, *, last):
