@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from typing import Any, cast
 from unittest.mock import Mock
@@ -69,9 +70,10 @@ class RecordingGarbage(Garbage):
 
 
 class Setup:
-    """A driver with an operational single-node ring."""
+    """A driver with an operational single-node ring. Its clock stops once the node is ready."""
 
     def __init__(self) -> None:
+        self.now = time.monotonic()
         self.events: list[str] = []
         self.log: list[str] = []
         self.network = Network(self.events)
@@ -81,6 +83,7 @@ class Setup:
             cast(Any, self),
             lambda subsystem, priority, text: self.log.append(text),
             garbage=RecordingGarbage(self.events),
+            clock=lambda: self.now,
         )
 
     def store(self, seq: int) -> None:
@@ -90,6 +93,7 @@ class Setup:
         executive = self.driver._executive
         with gevent.Timeout(10):
             while not executive.ready:
+                self.now += 0.001
                 self.driver.runner.network_ready()
                 gevent.sleep(0.001)
 
