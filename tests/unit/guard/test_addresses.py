@@ -71,7 +71,7 @@ def link_address(host):
 
 def answers(network, family):
     """Return True if a third host can ping the virtual IP."""
-    command = ["ping", "-c1", "-W1", VIRTUAL[family]]
+    command = ["ping", "-c1", f"-W{TIMEOUT}", VIRTUAL[family]]
     return subprocess.run(network.hosts[3].enter(command), capture_output=True).returncode == 0
 
 
