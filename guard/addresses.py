@@ -380,12 +380,12 @@ class Addresses:
 
     def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
         text, device = probe.held.text, probe.device
-        if self._is_own(owner):
-            return  # Linux answers for an address on every interface, and two may be on one segment
         is_held = text in self._held
         # A host that only probes backs off when our kernel answers it, or when it loses the tie to our probe.
         if is_probe and (is_held or device.link_address < owner):
             return
+        if self._is_own(owner):
+            return  # Linux answers for an address on every interface, and two may be on one segment
         self._finish(probe)
         action = "is also probing for it" if is_probe else "answers for it"
         why = f"{text} is in use: {owner.hex(':') or 'another host'} {action} on {device.name}"

@@ -44,6 +44,9 @@ _PACKET_INFO = struct.Struct("=16sI")
 LINGER_TIME: Final = 5.0
 """Seconds that listening sockets stay open after the last probe, as closing one takes many milliseconds."""
 
+PACKETS_AT_ONCE_MAX: Final = 256
+"""The most packets that are read from a listening socket before the guard turns to its other work."""
+
 ClaimCallback = Callable[[bytes, bool], object]
 """A callback for another host's claim to an address.
 
@@ -94,7 +97,7 @@ class Neighbours:
             listener = _arp_listener() if len(address) == 4 else _discovery_listener()
             self._listeners[len(address)] = listener
             receive = self._receive_arp if len(address) == 4 else self._receive_discovery
-            self._loop.watch(listener.fileno(), partial(receive, listener))
+            self._loop.watch(listener.fileno(), partial(_receive_waiting, receive, listener))
         self._probed[address, device.name] = device, on_claim
         self._set_membership(device, address, IPV6_JOIN_GROUP)
 
@@ -126,25 +129,23 @@ class Neighbours:
             on_claim(owner, is_probe)
 
     def _receive_arp(self, listener: socket.socket) -> None:
-        with suppress(BlockingIOError):
-            message, (name, *_) = listener.recvfrom(256)
-            if len(message) >= _ARP.size:
-                *_, operation, owner, address, _, target = _ARP.unpack_from(message)
-                if any(address):
-                    self._report_claim(address, owner, name)
-                elif operation == REQUEST:
-                    self._report_claim(target, owner, name, is_probe=True)
+        message, (name, *_) = listener.recvfrom(256)
+        if len(message) >= _ARP.size:
+            *_, operation, owner, address, _, target = _ARP.unpack_from(message)
+            if any(address):
+                self._report_claim(address, owner, name)
+            elif operation == REQUEST:
+                self._report_claim(target, owner, name, is_probe=True)
 
     def _receive_discovery(self, listener: socket.socket) -> None:
-        with suppress(OSError):  # there is no message, or its device has gone
-            message, extras, _, (source, *_) = listener.recvmsg(2048, socket.CMSG_SPACE(_PACKET_INFO.size))
-            if len(message) >= _NEIGHBOUR.size and extras:
-                name = socket.if_indextoname(_PACKET_INFO.unpack(extras[0][2])[1])
-                kind, _, _, _, address = _NEIGHBOUR.unpack_from(message)
-                if kind == ADVERTISEMENT:
-                    self._report_claim(address, _option(message, TARGET_LINK_ADDRESS), name)
-                elif source == "::":
-                    self._report_claim(address, _option(message, NONCE), name, is_probe=True)
+        message, extras, _, (source, *_) = listener.recvmsg(2048, socket.CMSG_SPACE(_PACKET_INFO.size))
+        if len(message) >= _NEIGHBOUR.size and extras:
+            name = socket.if_indextoname(_PACKET_INFO.unpack(extras[0][2])[1])
+            kind, _, _, _, address = _NEIGHBOUR.unpack_from(message)
+            if kind == ADVERTISEMENT:
+                self._report_claim(address, _option(message, TARGET_LINK_ADDRESS), name)
+            elif source == "::":
+                self._report_claim(address, _option(message, NONCE), name, is_probe=True)
 
     def probe(self, device: Device, address: bytes) -> None:
         """Send one duplicate address probe, from the unspecified source address. Raises OSError."""
@@ -183,6 +184,17 @@ class Neighbours:
         if self._packets is None:
             self._packets = _packet_socket(0)
         self._packets.sendto(message, (device.name, protocol, 0, ARPHRD_ETHER, target))
+
+
+def _receive_waiting(receive: Callable[[socket.socket], None], listener: socket.socket) -> None:
+    """Read all waiting packets, so that a probe's timer does not overtake a claim that has arrived."""
+    for _ in range(PACKETS_AT_ONCE_MAX):
+        try:
+            receive(listener)
+        except BlockingIOError:
+            return
+        except OSError:  # the packet's device has gone
+            continue
 
 
 def _solicited_node(address: bytes) -> bytes:

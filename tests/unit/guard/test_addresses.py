@@ -136,13 +136,12 @@ def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, gu
 
 
 @pytest.mark.tier("ci", after=1)
-def test_probes_of_another_host_do_not_end_the_second_check(network, guards, family):
+def test_second_check_finds_a_duplicate_on_a_host_that_has_probed(network, guards, family):
     keeps, loses = sorted((0, 1), key=lambda number: link_address(network.hosts[number + 1]))
     other, address = network.hosts[keeps + 1], f"{VIRTUAL[family]}/{LENGTH[family]}"
     assert add(guards[loses], family) == ""
     due = soon(RECHECK_DELAY)
     with guards[loses].paused():
-        # The paused guard reads these probes when its second check has begun, and before any answer.
         for _ in range(3):
             assert "is in use" in add(guards[keeps], family)
         other.ip("address", "add", address, "dev", "eth0", *(["nodad"] if family == 6 else []))
