@@ -137,10 +137,12 @@ def _kill_all(find: Callable[[], Sequence[int]]) -> int:
     """Kill the processes that `find` returns until none is left or time is up. Return the initial count."""
     found = len(left := find())
     until = time.monotonic() + LEFTOVERS_TIMEOUT
-    while left and time.monotonic() < until:
+    dying: set[int] = set()  # `find` misses a process that is exiting, although its files are still open
+    while (left or dying) and time.monotonic() < until:
         for pid in left:
             send_signal(pid, signal.SIGKILL)
         time.sleep(0.01)
+        dying = {pid for pid in (*dying, *left) if process_info(pid)}
         left = find()
     return found
 

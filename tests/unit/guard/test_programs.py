@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 import uuid
 from contextlib import suppress
@@ -481,6 +482,17 @@ def test_next_guard_kills_the_leftovers_of_a_killed_guard(guard):
     assert any("earlier guard" in notice for notice in following.notices)
     following.close()
     assert not guard.record.exists()
+
+
+def test_next_guard_waits_for_a_leftover_that_is_exiting(monkeypatch):
+    """The kernel frees a process's memory, and with it the guard's mark, before it closes the files."""
+    with subprocess.Popen(["sleep", "1000"]) as leftover:
+        searches = iter([[leftover.pid]])
+        monkeypatch.setattr(Groups, "_find_marked", lambda self: next(searches, []))
+        monkeypatch.setattr("aisexec_guard.groups.send_signal", lambda pid, number: slow_exit.start())
+        slow_exit = threading.Timer(0.05, leftover.kill)
+        assert Groups("test", "/proc/none").kill_leftovers() == 1
+        assert not alive(leftover.pid)
 
 
 def test_malformed_requests_are_reported_and_ignored(guard):
