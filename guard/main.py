@@ -110,8 +110,11 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
 def _fork_from_parent(descriptor: int, record: Path) -> None:
     """Fork, and return only in the child. The parent waits, and cleans up if the child dies abnormally."""
     parent, executive = os.getpid(), os.getppid()
+    # The child may be ready before the parent has handlers, and a parent that dies could not clean up.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGQUIT))
     pid = os.fork()
     if not pid:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         set_parent_death_signal(parent, signal.SIGTERM)
         return
     os.close(descriptor)
@@ -120,6 +123,7 @@ def _fork_from_parent(descriptor: int, record: Path) -> None:
     signal.signal(signal.SIGQUIT, lambda *_: send_signal(pid, signal.SIGKILL))
     for number in (signal.SIGHUP, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     for number in (signal.SIGTERM, signal.SIGQUIT):
         signal.signal(number, signal.SIG_IGN)  # the guard's pid may have been reused

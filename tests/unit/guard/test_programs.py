@@ -495,6 +495,17 @@ def test_next_guard_waits_for_a_leftover_that_is_exiting(monkeypatch):
         assert not alive(leftover.pid)
 
 
+def test_parent_passes_on_a_signal_that_arrives_just_after_its_fork(tmp_path):
+    script = f"""if True:
+        import os, signal, time
+        from aisexec_guard.main import _fork_from_parent
+        os.register_at_fork(after_in_parent=lambda: os.kill(os.getpid(), signal.SIGTERM))
+        _fork_from_parent(0, {str(tmp_path / "record")!r})
+        time.sleep({TIMEOUT})
+    """
+    assert subprocess.run([sys.executable, "-c", script], stdin=subprocess.DEVNULL).returncode == 1
+
+
 def test_malformed_requests_are_reported_and_ignored(guard):
     guard.socket.sendall(b'\n{"do": "Run"}\n[]\n"x"\n{"do": "Nothing", "number": 1}\n')
     assert run(guard, "true").status == 0
