@@ -21,7 +21,7 @@ from libais import lck, linking
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.inside import inside
+from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import POLL, wait_until
 from tests.unit.guard.client import processes_with
@@ -38,7 +38,7 @@ def wait_for(condition: Callable[[], bool]) -> None:
 
 def connect(node: Node) -> lck.Handle:
     with inside(node):
-        return lck.Handle(retry_for=TIMEOUT)
+        return bound_to(node, lck.Handle(retry_for=TIMEOUT))
 
 
 class Waiter(threading.Thread):

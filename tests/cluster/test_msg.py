@@ -17,7 +17,7 @@ from libais import errors, msg
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.inside import inside
+from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
@@ -67,7 +67,7 @@ def run(node: Node, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 def connect(node: Node) -> msg.Handle:
     with inside(node):
-        return msg.Handle(retry_for=TIMEOUT)
+        return bound_to(node, msg.Handle(retry_for=TIMEOUT))
 
 
 class Sender(threading.Thread):

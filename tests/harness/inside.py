@@ -6,10 +6,14 @@ import contextlib
 import ctypes
 import os
 from collections.abc import Iterator
+from typing import Any, TypeVar
 
+from libais._common.waiting_calls import WaitingHandle
 from tests.harness.node import Node
 
 CLONE_NEWNET = 0x40000000
+
+H = TypeVar("H", bound=WaitingHandle[Any])
 
 
 @contextlib.contextmanager
@@ -17,6 +21,12 @@ def inside(node: Node) -> Iterator[None]:
     """Enter the node's network namespace, so that new connections reach its daemon."""
     with inside_namespace(node.host.name):
         yield
+
+
+def bound_to(node: Node, handle: H) -> H:
+    """Let a handle's calls wait in any namespace. A call that has to wait opens a further connection."""
+    handle._connect_again = inside(node)(handle._connect_again)  # type: ignore[method-assign]
+    return handle
 
 
 @contextlib.contextmanager
