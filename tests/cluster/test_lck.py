@@ -76,11 +76,10 @@ def test_exclusive_lock_has_one_holder_in_the_cluster(ring: Cluster) -> None:
         with inside(ring[2]), pytest.raises(lck.LockedError):
             two.shared("report", timeout=0.2)
         waiter = Waiter(ring[2], two, "report")
-        wait_for(lambda: waits(one))
-        assert [(t.name, t.node, t.waits) for t in two.taken()] == [
-            (b"report", 1, False),
-            (b"report", 2, True),
-        ]
+        listed = [(b"report", 1, lck.Mode.EXCLUSIVE, False), (b"report", 2, lck.Mode.EXCLUSIVE, True)]
+        # The shared request stays in the list until its withdrawal is delivered.
+        wait_for(lambda: [(t.name, t.node, t.mode, t.waits) for t in one.taken()] == listed)
+        wait_for(lambda: [(t.name, t.node, t.mode, t.waits) for t in two.taken()] == listed)
         first.release()
         second = waiter.wait()
         assert second.number > first.number
