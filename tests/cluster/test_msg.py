@@ -70,6 +70,15 @@ def connect(node: Node) -> msg.Handle:
         return bound_to(node, msg.Handle(retry_for=TIMEOUT))
 
 
+def wait_known(name: bytes, *handles: msg.Handle) -> None:
+    """Wait until these nodes know a queue that another has created. They refuse messages until then."""
+    wait_until(
+        lambda: all(name in [queue.name for queue in handle.queues()] for handle in handles),
+        TIMEOUT,
+        f"the queue {name!r}",
+    )
+
+
 class Sender(threading.Thread):
     """A thread that sends consecutive numbers from a node until it is stopped."""
 
@@ -77,6 +86,7 @@ class Sender(threading.Thread):
         super().__init__(daemon=True)
         self.name_ = node.nodeid
         self.messages = connect(node)
+        wait_known(b"q", self.messages)
         self.sent = 0
         self.stopping = False
         self.start()
@@ -126,6 +136,7 @@ def rest_of(queue: msg.Queue) -> Iterator[msg.Message]:
 def test_messages_are_read_once_in_priority_order(handles: list[msg.Handle]) -> None:
     one, two, three = handles
     with two.open("q", create=True) as queue:
+        wait_known(b"q", one, three)
         for number in range(10):
             handles[number % 3].send("q", b"%d" % number, priority=3 if number % 2 else 1, type=number)
         found = [queue.get(TIMEOUT) for _ in range(10)]
@@ -146,6 +157,7 @@ def test_messages_are_read_once_in_priority_order(handles: list[msg.Handle]) -> 
 def test_next_reader_continues_after_a_killed_reader(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     two.open("q", create=True).close()
+    wait_known(b"q", one)
     for text in (b"first", b"second", b"third"):
         one.send("q", text)
     node = ring[3]
@@ -202,6 +214,7 @@ def test_request_and_reply(ring: Cluster, handles: list[msg.Handle]) -> None:
 
     with two.open("q", create=True) as queue, inside(ring[1]):
         server = Reader(ring[2], queue, answer)
+        wait_known(b"q", one, three)
         three.send("q", b"no answer, please")
         reply = one.ask("q", b"question", TIMEOUT)
         assert (reply.data, reply.type) == (b"QUESTION", 7)
@@ -283,6 +296,7 @@ def test_c_client_gets_no_notification_after_it_stops_tracking(ring: Cluster) ->
 def test_command_lists_shows_purges_and_unlinks(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     with one.open("orders", create=True):
+        wait_known(b"orders", two)
         two.send("orders", b"17 apples", priority=1, sender="shop")
         two.send("orders", b"\x1b[2J" + bytes(100))
         two.group_create("everything")
