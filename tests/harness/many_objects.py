@@ -7,12 +7,15 @@ The arguments are `keys NUMBER` or `buffers NUMBER SIZE`. It prints the call tha
 from __future__ import annotations
 
 import ctypes
+import itertools
+import statistics
 import sys
 import time
 from collections.abc import Callable
 
 CS_OK = 1
 CPG_TYPE_AGREED = 2
+SLICES = 10
 
 
 def keys() -> Callable[[int], int]:
@@ -44,6 +47,13 @@ def buffers(size: int) -> Callable[[int], int]:
     return allocate
 
 
+def per_call(times: list[float]) -> int:
+    """Return the microseconds per call in the median slice of the run, which a stall does not change."""
+    calls = (len(times) - 1) // SLICES
+    slices = [after - before for before, after in itertools.pairwise(times[::calls])]
+    return round(statistics.median(slices) / calls * 1e6)
+
+
 def main() -> None:
     kind, number = sys.argv[1], int(sys.argv[2])
     call = keys() if kind == "keys" else buffers(int(sys.argv[3]))
@@ -54,8 +64,7 @@ def main() -> None:
             return
         times.append(time.perf_counter())
     tenth = number // 10
-    first, last = times[tenth] - times[0], times[-1] - times[-1 - tenth]
-    print("all", round(first / tenth * 1e6), round(last / tenth * 1e6))
+    print("all", per_call(times[: tenth + 1]), per_call(times[-1 - tenth :]))
 
 
 if __name__ == "__main__":
