@@ -81,6 +81,7 @@ def test_client_can_leave_events_queued(handles: list[evt.Handle]) -> None:
     subscription = channel.subscribe()
     for number in range(10):
         channel.publish(b"%d" % number)
+    handle.open("ordered behind the events")  # publish returns before its event is delivered
     assert datas(handle, 3) == [b"0", b"1", b"2"]
     assert readable(handle)
     assert datas(handle, 2) == [b"3", b"4"]
