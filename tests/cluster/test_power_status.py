@@ -33,6 +33,7 @@ def test_node_that_is_off_is_fenced_without_waiting_for_consensus_or_fence_delay
             node.configuration.write_text(re.sub(r"name: (node\d)", r"\g<0>\n    fence: plug=\1", text))
         pair.cluster.start()
         assert pair.wait_for().node == "node1"
+        pair.nodes[1].pause()  # A device that reports a running node as off is no longer believed.
         (tmp_path / "node1.off").touch()
         pair.lose_power(1)
         assert pair.wait_for().node == "node2"
