@@ -42,6 +42,7 @@ def test_lease_with_the_advised_ttl_outlasts_the_loss_of_a_node(new_cluster):
 
 @pytest.mark.tier("ci")
 def test_warning_needs_a_pause_from_the_daemon(monkeypatch):
+    monkeypatch.setattr(kv_pause, "QUORUM_QUERY_TIMEOUT", TIMEOUT)  # a late answer means no warning
     with dev_node() as node, node.selected():
         for key in STORE_PAUSE_KEY, "runtime.aisexec.absent_as_in_release_1_4_0":
             monkeypatch.setattr(kv_pause, "STORE_PAUSE_KEY", key)
