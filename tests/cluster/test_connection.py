@@ -19,6 +19,7 @@ from aisexec_tools.testing import Cluster, dev_node, why_no_cluster
 from libais import ckpt, clm, cmap, cpg, evt, lck, msg, quorum
 from libais.errors import TimedOutError
 from libais.limits import IDLE_LOCK_NAMES_MAX
+from tests.harness import process
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -280,6 +281,7 @@ def test_calls_time_out_while_the_daemon_hangs(node):
         locks.exclusive("late").release()
         os.kill(locks.executive_pid, signal.SIGSTOP)
         try:
+            wait_until(lambda: process.state(locks.executive_pid) == "T", TIMEOUT, "the daemon has stopped")
             with pytest.raises(TimedOutError, match="does not answer"), libais.timeout(0.1):
                 locks.exclusive("late")
             with pytest.raises(TimeoutError), libais.timeout(0.1):
