@@ -71,6 +71,19 @@ def check(what: str, quiet: Latency, busy: Latency) -> None:
     assert busy.query.median < max(QUERY_MEDIAN_MAX, TIMES_QUIET * quiet.query.median), busy
 
 
+def check_during(what: str, probe: Probe, quiet: Latency, greedy: Greedy, counter: str, least: int) -> None:
+    """Check the latency until the client's counter exceeds `least`. A stall can outlast one measurement."""
+
+    def was_loaded() -> bool:
+        busy = probe.measure()
+        counted = greedy.counted()
+        check(f"{what}: {counted}", quiet, busy)
+        return counted.get(counter, 0) > least
+
+    wait_until(was_loaded, TIMEOUT, f"more than {least} {counter}", poll=0)
+    greedy.end()
+
+
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("size", [64, 1400, 200_000])
 def test_flood_of_multicasts(node: Node, size: int) -> None:
@@ -97,11 +110,7 @@ def test_flood_of_queries(node: Node, kind: str) -> None:
     probe = Probe(node, "quiet")
     quiet = probe.measure()
     resident = process.resident_bytes(node.pid)
-    greedy = Greedy(node, "queries", kind)
-    busy = probe.measure()
-    counted = greedy.end()
-    check(f"flood of queries ({kind}): {counted}", quiet, busy)
-    assert counted["answered"] > 1000
+    check_during(f"flood of queries ({kind})", probe, quiet, Greedy(node, "queries", kind), "answered", 1000)
     assert process.resident_bytes(node.pid) - resident < SLACK
 
 
@@ -133,11 +142,7 @@ def test_never_reading_client(node: Node) -> None:
 def test_connecting_and_going_again_and_again(node: Node) -> None:
     probe = Probe(node, "quiet")
     quiet = probe.measure()
-    greedy = Greedy(node, "churn")
-    busy = probe.measure()
-    counted = greedy.end()
-    check(f"connection churn: {counted}", quiet, busy)
-    assert counted["connected"] > 20
+    check_during("connection churn", probe, quiet, Greedy(node, "churn"), "connected", 20)
 
 
 def available_bytes() -> int:

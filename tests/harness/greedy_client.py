@@ -9,8 +9,8 @@
     python -m tests.harness.greedy_client crowd COUNT SIZE GROUP     the same, but all join one group
     python -m tests.harness.greedy_client churn           connect and disconnect repeatedly
 
-It prints `ready` when the load has started, and `closed` if the daemon disconnects it. When its input is
-closed, it prints its counters as `NAME NUMBER` pairs.
+It prints `ready` when the load has started, and `closed` if the daemon disconnects it. For each input line,
+and when its input is closed, it prints its counters as `NAME NUMBER` pairs.
 """
 
 from __future__ import annotations
@@ -130,9 +130,14 @@ counts: Counter[str] = Counter()
 ended = threading.Event()
 
 
+def print_counts() -> None:
+    print(*(f"{name} {number}" for name, number in list(counts.items())), flush=True)
+
+
 def wait_for_end() -> None:
-    """Signal the end of the run when standard input is closed."""
-    sys.stdin.read()
+    """Answer each line of standard input, and signal the end of the run when it is closed."""
+    for _ in sys.stdin:
+        print_counts()
     ended.set()
 
 
@@ -309,7 +314,7 @@ def main() -> None:
         "churn": churn,
     }
     acts[sys.argv[1]](*sys.argv[2:])
-    print(*(f"{name} {number}" for name, number in counts.items()), flush=True)
+    print_counts()
     os._exit(0)  # Faster than running a thousand finalisers.
 
 

@@ -85,13 +85,22 @@ class Greedy:
         self.output.append(_line(self.process))
         assert self.output[-1] == "closed", self.output
 
+    def counted(self) -> dict[str, int]:
+        """Return the counters of the running client."""
+        print(file=self.process.stdin, flush=True)
+        return _counts(_line(self.process))
+
     def end(self) -> dict[str, int]:
         """Stop the client and return its counters."""
         output, _ = self.process.communicate(timeout=TIMEOUT)
         assert self.process.returncode == 0, output
-        words = output.split()
-        assert words[:1] != ["closed"], "the daemon disconnected the client"
-        return dict(zip(words[::2], map(int, words[1::2]), strict=True))
+        return _counts(output)
+
+
+def _counts(output: str) -> dict[str, int]:
+    words = output.split()
+    assert words[:1] != ["closed"], "the daemon disconnected the client"
+    return dict(zip(words[::2], map(int, words[1::2]), strict=True))
 
 
 class Flood:
