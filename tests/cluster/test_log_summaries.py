@@ -70,11 +70,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     restart(two, one)
 
     mark = one.log.mark()
-    for nodeid in (2, 3):
-        cluster.faults[nodeid].blocked_sources = {1}
-        cluster.faults[nodeid].apply()
-    cluster.faults[1].blocked_sources = {2, 3}
-    cluster.faults[1].apply()
+    cluster.partition([1], [2, 3])  # Node 1 comes first, so that it loses both others in one step.
     line = wait_summary(one, "left: 2 3", mark)
     assert "all at once: this node may be isolated" in line
 
