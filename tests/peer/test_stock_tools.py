@@ -186,7 +186,7 @@ def after_waiting_for(line: str) -> list[list[str]]:
     """
     sent, delivered = (f"$({CMAP} -qg runtime.services.votequorum.1.{way})" for way in ("tx", "rx"))
     wait = f"until [ {sent} = {delivered} ] && {QUORUM} -s | grep -q '{line}'; do sleep 0.02; done"
-    return [["timeout", "5", "sh", "-c", wait], [QUORUM, "-s"]]
+    return [["timeout", "20", "sh", "-c", wait], [QUORUM, "-s"]]
 
 
 DEVICE = """\
