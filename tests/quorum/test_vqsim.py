@@ -31,7 +31,7 @@ def seeds() -> list[int]:
 
 
 @pytest.mark.skipif(shutil.which(PROGRAM) is None, reason="needs package corosync-vqsim")
-@pytest.mark.timeout(60 + 2 * SCRIPTS)
+@pytest.mark.timeout(240 + 2 * SCRIPTS)  # All attempts at one script with a device take up to 150 s.
 def test_same_decisions(tmp_path: Path) -> None:
     def judge(seed: int) -> str:
         directory = tmp_path / str(seed)
