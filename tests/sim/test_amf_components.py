@@ -277,6 +277,26 @@ def test_component_that_misses_a_healthcheck_is_restarted(pair):
     assert y.take_callbacks() == []
 
 
+@pytest.mark.parametrize("answers", [True, False])
+def test_pause_of_the_node_is_no_missed_healthcheck(pair, answers):
+    """The component runs again only a moment after the daemon. One that really hangs still fails."""
+    cluster, x, _ = pair
+    x.hangs = True
+    assert x.healthcheck("key1", Invoked.BY_AMF) is CsError.OK
+    cluster.pass_time(0.25)
+    assert x.owed
+    cluster.node("alpha").pause()
+    cluster.pass_time(0.15)
+    cluster.node("alpha").resume()
+    cluster.pass_time(0.02)
+    if answers:
+        x.hangs = False
+        x.finish_answer()
+    cluster.pass_time(0.2)
+    notes = [row.note for row in cluster.rows(AmfRequest.HISTORY, X.partition(",")[2])]
+    assert any("has not answered healthcheck" in note for note in notes) != answers
+
+
 def test_passive_monitoring_reports_a_process_exit(pair):
     cluster, x, _ = pair
     assert x.watch(0) is CsError.INVALID_PARAM

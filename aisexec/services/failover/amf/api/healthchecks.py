@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 from typing import Any
 
 from aisexec.config.types.cluster import Check, Component, Recovery
+from aisexec.services.failover.amf.drivers.dispatcher import TimerFired
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfNotice, Invoked
@@ -17,6 +19,12 @@ INVOCATION_DELAY = 0.02
 OpenAIS's example program `testamf1` waits for callbacks with a timeout of one healthcheck period. It needs
 that timeout to expire before the next callback arrives.
 """
+
+PAUSE_MIN = 0.01
+"""A timeout that fires this many seconds late shows that the daemon, or its whole machine, was paused."""
+
+TIME_AFTER_PAUSE = 0.1
+"""The seconds that a component then still gets. Its answer may be unread, or the callback unsent."""
 
 
 @dataclass(slots=True, eq=False)
@@ -34,10 +42,13 @@ class Healthcheck:
     timer: int = 0
     """The id of the running timer, which waits either for the next period or for the component's answer."""
     invocation: int = 0
+    fails_at: float = inf
+    """When the running timer fails the check, unless a pause extends it. That happens only once."""
 
     def start(self) -> None:
         """Start the next period."""
         asks = self.invoked is Invoked.BY_AMF
+        self.fails_at = inf if asks else self.host.context.now + self.check.period
         self.timer = self.host.dispatcher.call_later(
             self._on_event, self.check.period + (INVOCATION_DELAY if asks else 0)
         )
@@ -58,7 +69,10 @@ class Healthcheck:
     def _on_event(self, event: Any) -> None:
         """Handle the end of a period, a timeout or the component's answer."""
         error = getattr(event, "error", None)
-        if self.invoked is Invoked.BY_COMPONENT:
+        if isinstance(event, TimerFired) and self.host.context.now > self.fails_at + PAUSE_MIN:
+            self.fails_at = inf
+            self.timer = self.host.dispatcher.call_later(self._on_event, TIME_AFTER_PAUSE)
+        elif self.invoked is Invoked.BY_COMPONENT:
             self.on_failed(
                 f"sent no healthcheck confirmation for {self.check.period:g} s ({self.check.key})",
                 self.recovery,
@@ -76,6 +90,7 @@ class Healthcheck:
             self.confirm(error if error is not None else CsError.OK)
         else:
             self.invocation = self.host.dispatcher.register(self._on_event)
+            self.fails_at = self.host.context.now + self.check.duration
             self.timer = self.host.dispatcher.call_later(self._on_event, self.check.duration)
             self.host.registry.invoke(
                 AmfNotice.HEALTHCHECK, self.component.name, self.invocation, key=self.check.key
