@@ -144,7 +144,7 @@ def test_leader_election(ring: Cluster) -> None:
         with inside(ring[1]):
             first = one.leader("scheduler", "10.0.0.1:8080")
         with inside(ring[2]):
-            wait_for(lambda: (two.who_leads("scheduler") or first).value is not None)
+            wait_for(lambda: getattr(two.who_leads("scheduler"), "value", None))
             leader = two.who_leads("scheduler")
             assert leader is not None
             assert (leader.node, leader.pid, leader.value) == (1, os.getpid(), b"10.0.0.1:8080")
