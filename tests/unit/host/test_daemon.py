@@ -131,8 +131,7 @@ def test_lock_error_names_holder(tmp_path: Path) -> None:
         """
     )
     assert done.returncode == ExitCode.ALREADY_RUNNING
-    assert f"process {os.getpid()} (" in done.stdout
-    assert "pytest" in done.stdout
+    assert f"process {os.getpid()} ({' '.join(sys.orig_argv)})" in done.stdout
     assert (tmp_path / LOCK_FILE).read_text() == f"{os.getpid()}\n"
     lock.release()
     lock.release()
