@@ -32,6 +32,7 @@ def seeds() -> list[int]:
 
 @pytest.mark.skipif(shutil.which(PROGRAM) is None, reason="needs package corosync-vqsim")
 @pytest.mark.timeout(240 + 2 * SCRIPTS)  # All attempts at one script with a device take up to 150 s.
+@pytest.mark.alone  # vqsim runs in real time, and its quorum device times out after 0.3 s.
 def test_same_decisions(tmp_path: Path) -> None:
     def judge(seed: int) -> str:
         directory = tmp_path / str(seed)
