@@ -17,6 +17,7 @@ import pytest
 from aisexec_guard.foreground import ReportKind
 from aisexec_tools.common.lck_lease import LeaseWatch
 from aisexec_tools.common.lck_run import Command
+from tests.harness.process import state
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, processes_with
 
@@ -59,7 +60,7 @@ def shell(script):
 
 
 def is_paused(pid):
-    return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
+    return state(pid) == "T"
 
 
 def pause(pid):
