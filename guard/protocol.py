@@ -92,6 +92,22 @@ class StartTimeout(NamedTuple):
     seconds: float
 
 
+class StopPlan(NamedTuple):
+    """Tells the guard how to stop a component by itself, as when the lease expires. There is no reply.
+
+    It precedes the component's first request, and holds until Clean. A guard before release 1.6.0 rejects it.
+    """
+
+    component: str
+    service: str
+    position: int
+    """The component's place in its service's start order. Components stop in the reverse order."""
+    after: list[str]
+    """The services that this one runs after, directly or through others. They stop later than this one."""
+    timeout: float
+    """The component's stop timeout."""
+
+
 class Stop(NamedTuple):
     """Stop a component: remove its address, run its cleanup command, stop its processes and unmount.
 
@@ -160,7 +176,7 @@ class RemoveAddress(NamedTuple):
 
 
 class Mount(NamedTuple):
-    """Mount a file system. The reply is Mounted."""
+    """Mount a file system. The reply is Mounted. Ended follows if it is unmounted or covered by another."""
 
     number: int
     component: str
@@ -174,7 +190,11 @@ class Mount(NamedTuple):
 
 
 class Unmount(NamedTuple):
-    """Unmount a file system. The reply is Mounted, whose error text names any processes that use it."""
+    """Unmount a file system. The reply is Mounted, whose error text names any processes that use it.
+
+    Until the timeout, Busy reports what keeps it mounted. After that, the guard kills the users of a disk,
+    and detaches any other file system.
+    """
 
     number: int
     component: str
@@ -229,11 +249,12 @@ class Recall(NamedTuple):
 
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout,
+    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
+    | StopPlan
 )  # fmt: skip
 
 
@@ -341,6 +362,16 @@ class Mounted(NamedTuple):
     problem: str
 
 
+class Busy(NamedTuple):
+    """Says why the Unmount or Stop with this number has no reply yet. It is sent when the reason changes.
+
+    An executive that has sent no StopPlan does not get it, because it may not know this report.
+    """
+
+    number: int
+    reason: str
+
+
 class Clean(NamedTuple):
     """The guard runs and holds nothing. It sends this on starting, and after it has stopped everything.
 
@@ -398,9 +429,9 @@ class Notice(NamedTuple):
 
 Report = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Held | AllHeld
-    | Alive | Notice | Recalled
+    | Alive | Notice | Recalled | Busy
 )  # fmt: skip
 REPORTS: Final = (
     Ran, Started, Ended, Watched, Stopped, Addressed, Mounted, Clean, StopFailed, Held, AllHeld, Alive,
-    Notice, Recalled,
+    Notice, Recalled, Busy,
 )  # fmt: skip

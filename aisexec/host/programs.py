@@ -394,6 +394,9 @@ class GuardedPrograms:
         request = protocol.Start(number, component, *_parts(command), *_identity(command))
         self._begin(request, lambda problem: protocol.Started(number, problem))
 
+    def plan_stop(self, plan: protocol.StopPlan) -> None:
+        self._send(plan)
+
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
         self._send(protocol.Stop(number, component, timeout, asked))
 

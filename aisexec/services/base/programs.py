@@ -18,6 +18,7 @@ from aisexec_guard.protocol import STOP_SETTINGS as STOP_SETTINGS
 from aisexec_guard.protocol import STOPPER as STOPPER
 from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
 from aisexec_guard.protocol import Addressed as Addressed
+from aisexec_guard.protocol import Busy as Busy
 from aisexec_guard.protocol import Clean as Clean
 from aisexec_guard.protocol import Ended as Ended
 from aisexec_guard.protocol import Held as Held
@@ -27,6 +28,7 @@ from aisexec_guard.protocol import Ran as Ran
 from aisexec_guard.protocol import Started as Started
 from aisexec_guard.protocol import StopFailed as StopFailed
 from aisexec_guard.protocol import Stopped as Stopped
+from aisexec_guard.protocol import StopPlan as StopPlan
 from aisexec_guard.protocol import StopSettings as StopSettings
 from aisexec_guard.protocol import Watched as Watched
 
@@ -84,7 +86,8 @@ class GuardLost(NamedTuple):
 
 ProgramEvent = (
     Ran | Started | Ended | Watched | Stopped | Addressed | Mounted | Clean | StopFailed | Resumed | GuardLost
-)
+    | Busy
+)  # fmt: skip
 
 
 def describe_exit(event: Ended | Ran) -> str:
@@ -112,6 +115,10 @@ class Programs(Protocol):
 
     def start(self, number: int, component: str, command: Command) -> None:
         """Start a component's main process. `Started` follows, and `Ended` if it exits without being stopped.
+        """
+
+    def plan_stop(self, plan: StopPlan) -> None:
+        """Tell the guard a component's stop order and timeout, before the component starts or if they change.
         """
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
@@ -152,10 +159,10 @@ class Programs(Protocol):
         """Remove a virtual IP. `Addressed` follows, even if it was not present."""
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        """Mount a file system. `Mounted` follows."""
+        """Mount a file system. `Mounted` follows, and `Ended` if it is unmounted or covered by another."""
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        """Unmount a file system, if it is mounted. `Mounted` follows, and names its users if it is busy."""
+        """Unmount a file system, if it is mounted. `Busy` names its users, and `Mounted` follows."""
 
     def announce(self) -> None:
         """Announce the held virtual IPs to the network again."""
@@ -196,6 +203,9 @@ class NoPrograms:
         pass
 
     def start(self, number: int, component: str, command: Command) -> None:
+        pass
+
+    def plan_stop(self, plan: StopPlan) -> None:
         pass
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:

@@ -524,6 +524,8 @@ class SimulatedPrograms:
 
         self._soon(stop)
 
+    def plan_stop(self, plan: object) -> None: ...
+
     def watch(self, number: int, component: str, pid: int, depth: int) -> None: ...
 
     def watch_link(self, number: int, address: str, device: str) -> None:
