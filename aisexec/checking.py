@@ -9,9 +9,16 @@ from dataclasses import replace
 from aisexec.config.explain import check_report, explain, failure_report
 from aisexec.config.failover_report import failover_report
 from aisexec.config.load import Loaded, load
-from aisexec.config.machine import Machine, describe_agent, describe_resource, this_machine
+from aisexec.config.machine import (
+    Machine,
+    describe_agent,
+    describe_resource,
+    services_without_processes,
+    this_machine,
+)
 from aisexec.config.model import Effective
 from aisexec.config.objections import searching_files, strictly_effective
+from aisexec.config.types.stop_time import systemd_units
 from aisexec.exit_codes import ExitCode
 from aisexec.net.interfaces import interface_addresses
 from aisexec.options import Options
@@ -35,7 +42,8 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
                 print("To simulate failures with this configuration, run aisctl rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
-        print(explain(config, failover_report(loaded.values, config, describe_resource)), end="")
+        units = services_without_processes(systemd_units(config.amf.units))
+        print(explain(config, failover_report(loaded.values, config, describe_resource, units)), end="")
         return ExitCode.OK
     return loaded, config
 

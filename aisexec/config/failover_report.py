@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from contextlib import suppress
 from functools import cache
 from typing import Final
@@ -13,7 +13,14 @@ from aisexec.config.schema import Values
 from aisexec.config.types.agent_metadata import advised_stop_timeout
 from aisexec.config.types.cluster import Cluster, Component
 from aisexec.config.types.failover_time import RESET_FACTOR, Loss, failover_times
-from aisexec.config.types.stop_time import node_stop_stages, unit_stop_time, with_awaited
+from aisexec.config.types.stop_time import (
+    Timeouts,
+    node_stop_stages,
+    systemd_units,
+    unit_stop_time,
+    with_awaited,
+)
+from aisexec.config.types.unit_properties import is_service
 from aisexec.totem.ticks import drop_time
 
 Describe = Callable[[str], str]
@@ -52,8 +59,13 @@ def ring_terms(loss: Loss) -> str:
     return f"early_token + {drop_time(loss.early_token) - loss.early_token:g} s"
 
 
-def failover_report(root: Values, config: Effective, describe: Describe) -> list[str]:
-    """Return the lines of `aisexec --explain` that say how long each service takes to fail over."""
+def failover_report(
+    root: Values, config: Effective, describe: Describe, without_processes: Set[str] = frozenset()
+) -> list[str]:
+    """Return the lines of `aisexec --explain` that say how long each service takes to fail over.
+
+    `without_processes` has the service units of systemd that are known to have no processes.
+    """
     quorum, section, loss = config.quorum, root.one("amf"), ring_loss(config)
     if not quorum.provider:
         lines = takeover_lines(loss._replace(awaits_lease=False), config.amf, describe)
@@ -82,12 +94,16 @@ def failover_report(root: Values, config: Effective, describe: Describe) -> list
         loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
     elif is_required:
         loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
-    return [*takeover_lines(loss, config.amf, describe), "immediately if the node shuts down cleanly"]
+    lines = takeover_lines(loss, config.amf, describe, without_processes)
+    return [*lines, "immediately if the node shuts down cleanly"]
 
 
-def takeover_lines(loss: Loss, cluster: Cluster, describe: Describe) -> list[str]:
+def takeover_lines(
+    loss: Loss, cluster: Cluster, describe: Describe, without_processes: Set[str] = frozenset()
+) -> list[str]:
     """Return a line for each different failover time, with its services and what they wait for."""
-    stop_times = _stop_times(cluster, describe) if loss.awaits_lease and not loss.reset_time else {}
+    awaits_stops = loss.awaits_lease and not loss.reset_time
+    stop_times = _stop_times(cluster, describe, without_processes) if awaits_stops else {}
     listed = sorted({stop_times.get(group.number, 0.0) for group in cluster.groups}, reverse=True)[:TIMES_MAX]
     names: dict[float, list[str]] = {seconds: [] for seconds in reversed(listed)}
     for group in cluster.groups:
@@ -117,7 +133,7 @@ def _waits(loss: Loss) -> Iterator[str]:
         yield f"{loss.stop_time:g} s of stop timeouts"
 
 
-def _stop_times(cluster: Cluster, describe: Describe) -> dict[int, float]:
+def _stop_times(cluster: Cluster, describe: Describe, without_processes: Set[str]) -> dict[int, float]:
     """Return the stop timeouts for which each group waits, after the loss of the node that is worst for it.
     """
     needed = {number for group in cluster.groups for number in group.needs}
@@ -132,12 +148,16 @@ def _stop_times(cluster: Cluster, describe: Describe) -> dict[int, float]:
     def timeout(agent: Component) -> float:
         return agent.times.terminate or advised_stop_timeout(metadata(agent.instantiate[0]))
 
+    others = {name for name in systemd_units(cluster.units) if not is_service(name)}
+    timeouts = Timeouts(timeout, others | without_processes)
+
     @cache
     def of_node(nodeid: int) -> float:
-        return sum(node_stop_stages(cluster, needed, nodeid, timeout))
+        units = [unit for unit in cluster.units if unit.nodeid == nodeid]
+        return node_stop_stages(cluster, needed, units, timeouts).total
 
     own = dict.fromkeys((group.number for group in cluster.groups), 0.0)
     for unit in cluster.units:
-        seconds = unit_stop_time(unit, needed)
+        seconds = unit_stop_time(unit, needed, timeouts)
         own[unit.group] = max(own[unit.group], of_node(unit.nodeid) if seconds is None else seconds)
     return with_awaited(cluster, own)

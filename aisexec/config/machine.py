@@ -15,6 +15,7 @@ from aisexec.config.keyfile import KeyFileError, exposure, read_key
 from aisexec.config.limits import KEY_SIZE_MIN
 from aisexec.config.resolver import IPAddress, Resolver
 from aisexec.config.types.cluster import OCF_ROOT
+from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.net import _libcrypto
 from aisexec.net.knet.settings import COMPRESSIONS
 
@@ -307,6 +308,22 @@ def describe_resource(program: str) -> str:
     """Return the output of an OCF resource agent's meta-data action."""
     environ = {**os.environ, "OCF_ROOT": OCF_ROOT, "OCF_RESOURCE_INSTANCE": "aisexec"}
     return _describe([program, "meta-data"], environ)
+
+
+def services_without_processes(units: Sequence[str]) -> set[str]:
+    """Return the service units among these systemd units that have no processes, as far as systemd knows."""
+    import subprocess  # imported late because only `--explain` needs it
+
+    if not (services := list(filter(is_service, units))):
+        return set()
+    try:
+        answer = subprocess.run(
+            [*SHOW_UNIT_TYPE, *services], stdin=subprocess.DEVNULL, capture_output=True, timeout=AGENT_TIMEOUT
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return set()
+    types = parse_unit_types(services, answer.stdout.decode("utf-8", "replace"))
+    return {name for name, lacks_processes in types.items() if lacks_processes}
 
 
 def _describe(command: Sequence[str], environ: Mapping[str, str]) -> str:

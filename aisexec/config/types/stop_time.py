@@ -1,13 +1,16 @@
 """Adds up the stop timeouts of amf.conf, for which a takeover waits after the lost node's lease.
 
-The guard kills processes, removes addresses and shuts file systems down at once. Only commands take time. An
-OCF agent's stop action has the step's `stop` timeout, or else the one in the agent's metadata.
+The guard kills processes and removes addresses at once. Agents, stop commands, systemd units without
+processes and unmounts take time. Each begins when the later steps of its service have ended, and all steps of
+the services that run `after` it. A guard of release 1.5.0 or 1.4.0 has two stages for the whole node instead.
+No node knows the guard of another, so a node's time allows for both orders.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
-from typing import Final
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence, Set
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Kind, Unit
 
@@ -18,7 +21,7 @@ CLEANUP_STEP_TIMEOUT: Final = 10.0
 def command_timeout(component: Component) -> float:
     """Return the seconds for the stop command in amf.conf that the guard runs, or 0 if there is none.
 
-    The guard kills a systemd unit instead. An agent has an action, whose timeout amf.conf may leave open.
+    Systemd units and agents have no such command. See `Timeouts` for them.
     """
     if component.kind is Kind.CLEANUP:
         return min(component.times.cleanup, CLEANUP_STEP_TIMEOUT)
@@ -33,47 +36,116 @@ def agents_of(unit: Unit) -> list[Component]:
     return [one for one in unit.components if one.kind is Kind.AGENT]
 
 
+def systemd_units(units: Iterable[Unit]) -> list[str]:
+    """Return the sorted names of the systemd units that these service units start."""
+    return sorted({one.systemd_unit for unit in units for one in unit.components} - {""})
+
+
 def _is_last(component: Component) -> bool:
     return component.carries or component.kind is Kind.CLEANUP
 
 
 def _stops_last(unit: Unit) -> bool:
-    """Return True if the guard runs a command of this unit only after those of all other units."""
+    """Return True if a command of this unit follows its unmounts, or an older guard's other commands."""
     commands = (one for one in unit.components if one.kind not in (Kind.ADDRESS, Kind.MOUNT))
     return any(map(_is_last, commands))
 
 
-def node_stop_stages(
-    cluster: Cluster, needed: Set[int], nodeid: int, timeout: Callable[[Component], float]
-) -> tuple[float, float]:
-    """Return the seconds for a node's ordinary stops, and for those of storage and cleanup, which come last.
+def _is_disk(component: Component) -> bool:
+    """Return True for a mount of a block device or an image. The guard detaches other mounts at once."""
+    device, _, _, options = component.mount
+    is_local = (device.startswith("/") and not device.startswith("//")) or "=" in device.partition(":")[0]
+    return is_local and {"bind", "rbind"}.isdisjoint(options.split(","))
 
-    `needed` has the groups that another one runs `after`. `timeout` returns an agent's stop timeout.
-    """
+
+class Timeouts(NamedTuple):
+    """What amf.conf does not say about the stop timeouts on a node."""
+
+    of_agent: Callable[[Component], float]
+    """Returns an agent's stop timeout: that of its `stop` line, or else the one in its metadata."""
+    without_processes: Set[str]
+    """The systemd units that the guard has to stop, because killing them would not end their work."""
+
+    def awaited(self, component: Component) -> float:
+        """Return the seconds for which other nodes wait for the component's own stop."""
+        if component.kind is Kind.AGENT:
+            return self.of_agent(component)
+        if component.systemd_unit in self.without_processes:
+            return component.times.terminate
+        return command_timeout(component)
+
+
+class Stages(NamedTuple):
+    """The seconds in which a node's guard stops everything that other nodes wait for."""
+
+    ordered: float = 0.0
+    """The time in the order of the services and their steps."""
+    first: float = 0.0
+    """The time for an older guard's first stage."""
+    last: float = 0.0
+    """The time for its second stage, which stops storage and runs `cleanup` commands."""
+
+    @property
+    def total(self) -> float:
+        """The time that suffices for any guard."""
+        return max(self.ordered, self.first + self.last)
+
+    def at_least(self, other: Stages) -> Stages:
+        """Return the longer time of each stage."""
+        return Stages(*map(max, self, other))
+
+
+def node_stop_stages(cluster: Cluster, needed: Set[int], units: Sequence[Unit], timeouts: Timeouts) -> Stages:
+    """Return the stop times of a node's units. `needed` has the groups that another one runs `after`."""
     first = last = in_turn = 0.0
-    for unit in (one for one in cluster.units if one.nodeid == nodeid):
-        times = [
-            (_is_last(one), timeout(one) if one.kind is Kind.AGENT else command_timeout(one))
-            for one in unit.components
-        ]
-        own = sum(seconds for is_last, seconds in times if not is_last)
+    for unit in units:
+        own = sum(timeouts.awaited(one) for one in unit.components if not _is_last(one))
         first = max(first, own)
-        last = max(last, sum(seconds for is_last, seconds in times if is_last))
+        last = max(last, sum(timeouts.awaited(one) for one in unit.components if _is_last(one)))
         if unit.group in needed or cluster.groups[unit.group].needs:
             in_turn += own
-    return max(first, in_turn), last
+    return Stages(ordered_stop_time(cluster, units, timeouts), max(first, in_turn), last)
 
 
-def unit_stop_time(unit: Unit, needed: Set[int]) -> float | None:
+def ordered_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
+    """Return the seconds until the guard has ended the last stop that other nodes wait for.
+
+    They do not wait for an unmount, but that of a disk delays the stops that follow it.
+    """
+    by_group = defaultdict(list)
+    for unit in units:
+        by_group[unit.group].append(unit)
+    begins, longest = defaultdict[int, float](float), 0.0
+    dependents = Counter(number for group in cluster.groups for number in group.needs)
+    order = [group.number for group in cluster.groups if not dependents[group.number]]
+    for number in order:  # the list grows by each group whose dependents have all been added up
+        end = begins[number]
+        for unit in by_group[number]:
+            time = begins[number]
+            for one in reversed(unit.components):
+                if seconds := timeouts.awaited(one):
+                    time += seconds
+                    longest = max(longest, time)
+                elif _is_disk(one):
+                    time += one.times.terminate
+            end = max(end, time)
+        for other in cluster.groups[number].needs:
+            begins[other] = max(begins[other], end)
+            dependents[other] -= 1
+            if not dependents[other]:
+                order.append(other)
+    return longest
+
+
+def unit_stop_time(unit: Unit, needed: Set[int], timeouts: Timeouts) -> float | None:
     """Return the seconds in which a unit stops, or None if only its node's time is certain.
 
     Only that node knows the metadata of its own agents, and it announces one time for all of them.
     """
-    agents, commands = agents_of(unit), sum(map(command_timeout, unit.components))
-    has_dependents = bool(agents or commands) and unit.group in needed
-    if has_dependents or _stops_last(unit) or not all(one.times.terminate for one in agents):
+    if _stops_last(unit) or not all(one.times.terminate for one in agents_of(unit)):
         return None
-    return commands + sum(one.times.terminate for one in agents)
+    seconds = sum(map(timeouts.awaited, unit.components), 0.0)
+    return None if seconds and unit.group in needed else seconds
 
 
 def with_awaited(cluster: Cluster, own: dict[int, float]) -> dict[int, float]:

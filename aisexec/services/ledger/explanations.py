@@ -199,6 +199,10 @@ class Explanations:
         known = self._fences.decision.absences.get(nodeid)
         return known or judge(self._facts, wait_for_member(self._facts, nodeid, self._context.now))
 
+    def stop_digest(self, nodeid: int) -> int:
+        """Return the digest of a node's stop times that counts if the node is lost, or 0."""
+        return self._if_lost(nodeid).wait.times.digest
+
     def release_of(self, nodeid: int) -> Release:
         """Return what must happen before a node's services can be taken over. A member is assumed lost."""
         fences, facts = self._fences, self._facts

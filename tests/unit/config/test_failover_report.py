@@ -11,6 +11,7 @@ from aisexec.config.failover_report import TIMES_MAX, failover_report, ring_loss
 from aisexec.config.load import Loaded, load
 from aisexec.config.store_pause import FENCE_TIME, RESUME_TIME, longest_pause
 from aisexec.config.types.failover_time import failover_times
+from aisexec.config.types.unit_properties import parse_unit_types
 from aisexec.main import main
 from aisexec.totem.ticks import drop_time
 from aisexec_tools.aisctl.init import TIMING
@@ -163,3 +164,21 @@ def test_table_of_the_manual_has_the_predicted_times(tmp_path: Path) -> None:
             explained(count, settings, TAKEOVER * is_pair),
             explained(count, DEVICE % 5000) if is_pair else "",
         )
+
+
+def test_report_counts_the_stop_timeout_of_a_unit_without_processes(tmp_path):
+    names = ("nfs-server", "nginx", "absent", "app.socket")
+    (tmp_path / "amf.conf").write_text("".join(f"service {one[:3]} {{\nunit = {one}\n}}\n" for one in names))
+    shown = (
+        "Type=oneshot\nRemainAfterExit=yes\nLoadState=loaded\n\n"
+        "Type=forking\nRemainAfterExit=no\nLoadState=loaded\n\n"
+        "Type=\nRemainAfterExit=no\nLoadState=not-found\n"
+    )
+    assert parse_unit_types(names[:3], shown) == {"nfs-server": True, "nginx": False}
+    assert parse_unit_types(names[:2], shown) == {}
+    loaded = cluster(tmp_path, 3, "", "")
+    fast, slow, _ = failover_report(loaded.values, derived(loaded), installed, {"nfs-server"})
+    assert fast.startswith("ngi, abs: ")
+    assert fast.endswith("the node's lease")
+    assert slow.startswith("nfs, app: ")
+    assert slow.endswith("30 s of stop timeouts")

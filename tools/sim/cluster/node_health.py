@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE
 from aisexec.services.base.programs import Watched
 from aisexec.services.failover.amf.drivers.systemd import SHOW_LOAD_STATE
 
@@ -21,6 +22,7 @@ class NodeHealth:
         self.failing: set[str] = set()
         """The names of the node checks whose commands fail."""
         self.missing_units: set[str] = set()
+        self.oneshot_units: set[str] = set()
         self.dead_links: set[str] = set()
         """The links without a carrier, each named by its device or else by its virtual IP."""
         self._watches: dict[int, str] = {}
@@ -54,6 +56,12 @@ class NodeHealth:
         if argv[: len(SHOW_LOAD_STATE)] == SHOW_LOAD_STATE:
             units = argv[len(SHOW_LOAD_STATE) :]
             return 0, "\n\n".join("not-found" if one in self.missing_units else "loaded" for one in units)
+        if argv[: len(SHOW_UNIT_TYPE)] == SHOW_UNIT_TYPE:
+            return 0, "\n\n".join(map(self._properties, argv[len(SHOW_UNIT_TYPE) :]))
         if argv[:2] in (("systemctl", "start"), ("systemctl", "stop")) and argv[-1] in self.missing_units:
             return NOT_INSTALLED, f"Unit {argv[-1]} not found."
         return None
+
+    def _properties(self, unit: str) -> str:
+        kind = "oneshot" if unit in self.oneshot_units else "simple"
+        return "LoadState=not-found" if unit in self.missing_units else f"Type={kind}\nLoadState=loaded"

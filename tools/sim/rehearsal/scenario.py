@@ -6,7 +6,8 @@ import random
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from aisexec.config.types.stop_time import agents_of, command_timeout
+from aisexec.config.types.stop_time import Timeouts, node_stop_stages, systemd_units
+from aisexec.config.types.unit_properties import is_service
 from aisexec.services.failover.amf.drivers.ocf import STOP_TIMEOUT
 from aisexec_tools.sim.cluster.run import Result
 from aisexec_tools.sim.plans.plan import Plan
@@ -102,12 +103,12 @@ class Run:
 
     @property
     def _recovery_timeout(self) -> float:
-        units = self.model.services.units
-        stops = (
-            sum(one.times.terminate or STOP_TIMEOUT for one in agents_of(unit))
-            + sum(map(command_timeout, unit.components))
-            for unit in units
-        )
+        cluster = self.model.services
+        needed = {number for group in cluster.groups for number in group.needs}
+        others = {name for name in systemd_units(cluster.units) if not is_service(name)}
+        timeouts = Timeouts(lambda agent: agent.times.terminate or STOP_TIMEOUT, others)
+        by_node = ([one for one in cluster.units if one.nodeid == node.nodeid] for node in cluster.nodes)
+        stops = (node_stop_stages(cluster, needed, units, timeouts).total for units in by_node)
         return RECOVERY_TIMEOUT + LEASES * self.model.lease + max(stops, default=0.0)
 
     def outcome(self) -> Outcome:

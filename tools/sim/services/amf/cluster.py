@@ -111,7 +111,7 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
     checked = replace(program, check=Check("check", ("/bin/check",), period=0.5, duration=0.2))
     cluster = Cluster(digest=1, startup=1.0, nodes=listed)
     cleanup = Component("cleanup", Kind.CLEANUP, cleanup=("/bin/clean",), times=Times(cleanup=0.1))
-    disk = Component("mount", Kind.MOUNT, mount=("/dev/disk", "/srv", "", ""))
+    disk = Component("mount", Kind.MOUNT, mount=("/dev/disk", "/srv", "", ""), times=Times(terminate=0.1))
     cluster = with_service(cluster, "one", listed, (cleanup, disk, address, program))
     cluster = with_service(cluster, "two", listed[::-1], (checked, replace(program, name="user")))
     cluster = with_service(cluster, "all", listed, (program,), copies=ALL)

@@ -3,34 +3,60 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
+from itertools import islice
+from typing import Final
 
 from aisexec.config.types.cluster import Component, Unit
-from aisexec.config.types.stop_time import agents_of, node_stop_stages, unit_stop_time
+from aisexec.config.types.stop_time import (
+    Stages,
+    Timeouts,
+    agents_of,
+    node_stop_stages,
+    ordered_stop_time,
+    systemd_units,
+    unit_stop_time,
+)
 from aisexec.services.base.programs import Ran
 from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.cluster.unit_types import UnitTypes
 from aisexec.services.failover.amf.drivers import ocf
-from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+
+UNITS_COMPARED_MAX: Final = 4096
+"""The most stop times of units that one search for another node's checksum computes."""
 
 
 class StopTimes:
-    """Estimates stop times from amf.conf and from the metadata of the OCF agents on this node.
+    """Estimates stop times from amf.conf and from the OCF agents and systemd units on this node.
 
-    Calls `on_read` when all the metadata has been read.
+    Calls `on_read` when all of them have been read. `announced` returns the `digest` that a node has sent.
     """
 
-    def __init__(self, host: Host, status: NodeStatus, on_read: Callable[[], None]) -> None:
-        self._host = host
+    def __init__(
+        self,
+        local: LocalUnits,
+        status: NodeStatus,
+        announced: Callable[[int], int],
+        on_read: Callable[[], None],
+    ) -> None:
+        self._local, self._host = local, local.host
         self._status = status
+        self._announced = announced
+        self._unit_types = UnitTypes(local.host, self._on_answer)
+        local.neighbours.on_systemd_start = self._unit_types.on_start
         self._on_read = on_read
         self._metadata: dict[str, str] = {}
         """The metadata of the agents for which amf.conf sets no `stop` timeout, by the agent's path."""
         self._requests: dict[str, int] = {}
         self.is_read = False
-        """True once the metadata of all agents in the current amf.conf is known."""
+        """True once the metadata of all agents and systemd units in the current amf.conf is known."""
         self._of_nodes: dict[int, float] = {}
         """A cache for `of_node`."""
+        self._matched: dict[int, tuple[int, Timeouts]] = {}
+        """A cache for `_timeouts_on`: each node's announced checksum, and the result for it."""
         self._before_reload: dict[int, float] = {}
         """The stop times of the nodes that have missed a reload, and so still use an earlier amf.conf."""
 
@@ -38,7 +64,7 @@ class StopTimes:
         """Discard the cached stop times, except those of absent nodes, which still use the old amf.conf."""
         informed = self._status.table.present | {self._status.nodeid}
         self._before_reload |= {node: time for node, time in self._of_nodes.items() if node not in informed}
-        self._of_nodes, self.is_read = {}, False
+        self._of_nodes, self._matched, self.is_read = {}, {}, False
 
     def on_new_ring(self) -> None:
         """Forget the pre-reload stop times of the nodes that have rejoined with the current amf.conf."""
@@ -47,14 +73,14 @@ class StopTimes:
             self._of_nodes.pop(nodeid, None)
 
     def read(self) -> None:
-        """Read the metadata of the agents that have no `stop` timeout in amf.conf.
+        """Read the metadata of the agents that have no `stop` timeout in amf.conf, and the types of units.
 
-        This includes the agents of units on other nodes.
+        This includes the agents and systemd units on other nodes.
         """
         host = self._host
         for number in self._requests.values():
             host.dispatcher.cancel(number)
-        self._requests, self._of_nodes = {}, {}
+        self._requests = {}
         agents = (one for unit in self._status.table.cluster.units for one in agents_of(unit))
         for path, agent in {one.instantiate[0]: one for one in agents if not one.times.terminate}.items():
             action = ocf.Action("meta-data", ocf.METADATA_TIMEOUT)
@@ -62,42 +88,75 @@ class StopTimes:
             command = ocf.build_command(agent, "", action, variables, keeps=False)
             number = self._requests[path] = host.dispatcher.register(partial(self._on_metadata, path))
             host.programs.run(number, f"metadata={path}", command._replace(leased=False), action.timeout)
-        self._finish_if_read()
+        self._unit_types.read(systemd_units(self._status.table.cluster.units))
+        self._on_answer()
 
-    def _finish_if_read(self) -> None:
-        self.is_read = not self._requests
+    def _on_answer(self) -> None:
+        self._of_nodes, self._matched = {}, {}
+        self.is_read = not self._requests and self._unit_types.is_read
         if self.is_read:
             self._on_read()
 
     def _on_metadata(self, path: str, result: Ran) -> None:
         del self._requests[path]
-        self._metadata[path], self._of_nodes = result.output, {}
-        self._finish_if_read()
+        self._metadata[path] = result.output
+        self._on_answer()
 
     def _timeout(self, agent: Component) -> float:
         return ocf.with_agent_timeouts(agent, self._metadata.get(agent.instantiate[0], "")).times.terminate
 
-    def of_node(self, nodeid: int) -> float:
-        """Return the seconds that a node needs to stop all its services.
+    @property
+    def _timeouts(self) -> Timeouts:
+        return Timeouts(self._timeout, self._unit_types.without_processes)
 
-        One agent might be unable to stop until another has stopped. The timeouts within a unit are therefore
-        added up, and so are the timeouts of units that are ordered by `after`.
+    def _timeouts_on(self, nodeid: int) -> Timeouts:
+        """Return the timeouts that agree with a node's announced checksum, or else this node's timeouts.
+
+        The node may have systemd units that are not installed here. Only its checksum tells which of them
+        have no processes. Without a match, all of its services wait for the slowest.
         """
+        announced = 0 if nodeid == self._status.nodeid else self._announced(nodeid)
+        if nodeid not in self._matched or self._matched[nodeid][0] != announced:
+            units = self._units_on(nodeid)
+            tries = UNITS_COMPARED_MAX // len(units) if announced and units else 0
+            sets = islice(self._unit_types.alternatives(systemd_units(units)), tries)
+            candidates = (Timeouts(self._timeout, one) for one in sets)
+            found = next((one for one in candidates if self._digest(units, one) == announced), self._timeouts)
+            self._matched[nodeid] = announced, found
+        return self._matched[nodeid][1]
+
+    def _units_on(self, nodeid: int) -> list[Unit]:
+        return [unit for unit in self._status.table.cluster.units if unit.nodeid == nodeid]
+
+    def of_node(self, nodeid: int) -> float:
+        """Return the seconds that a node needs to stop all its services."""
         if nodeid not in self._of_nodes:
-            self._of_nodes[nodeid] = max(sum(self.stages(nodeid)), self._before_reload.get(nodeid, 0.0))
+            self._of_nodes[nodeid] = max(self.stages(nodeid).total, self._before_reload.get(nodeid, 0.0))
         return self._of_nodes[nodeid]
 
-    def stages(self, nodeid: int) -> tuple[float, float]:
-        """Return the durations of a node's two stop stages: ordinary components, then storage and cleanup."""
+    def stages(self, nodeid: int) -> Stages:
+        """Return a node's stop times according to the current amf.conf."""
         table = self._status.table
-        return node_stop_stages(table.cluster, table.ties.needed, nodeid, self._timeout)
+        return node_stop_stages(table.cluster, table.ties.needed, self._units_on(nodeid), self._timeouts)
+
+    def own_stages(self) -> Stages:
+        """Return this node's stages. Steps of an earlier amf.conf that still run stop in the new order."""
+        here, local = self._status.nodeid, self._local.neighbours.units.values()
+        outdated = [replace(one.config, components=one.components) for one in local if one.runs_outdated]
+        units = self._units_on(here) + outdated
+        ordered = ordered_stop_time(self._status.table.cluster, units, self._timeouts)
+        return self.stages(here)._replace(ordered=ordered)
 
     def digest(self, nodeid: int) -> int:
         """Return a non-zero checksum of the stop times (`of_unit`) of a node's units."""
-        units = (unit for unit in self._status.table.cluster.units if unit.nodeid == nodeid)
-        times = sorted((unit.name, str(time)) for unit in units if (time := self.of_unit(unit)) != 0)
-        return zlib.crc32(ascii(times).encode()) or 1
+        return self._digest(self._units_on(nodeid), self._timeouts_on(nodeid))
+
+    def _digest(self, units: Sequence[Unit], timeouts: Timeouts) -> int:
+        needed = self._status.table.ties.needed
+        times = ((unit.name, unit_stop_time(unit, needed, timeouts)) for unit in units)
+        listed = sorted((name, str(time)) for name, time in times if time != 0)
+        return zlib.crc32(ascii(listed).encode()) or 1
 
     def of_unit(self, unit: Unit) -> float | None:
         """Return the seconds that a unit needs to stop, or None if only its node's total time is known."""
-        return unit_stop_time(unit, self._status.table.ties.needed)
+        return unit_stop_time(unit, self._status.table.ties.needed, self._timeouts_on(unit.nodeid))

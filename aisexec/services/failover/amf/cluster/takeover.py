@@ -12,6 +12,7 @@ from collections.abc import Callable, Set
 from math import ceil, inf
 
 from aisexec.config.types.cluster import Group
+from aisexec.config.types.stop_time import Stages
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
@@ -39,7 +40,7 @@ class Takeover:
         """The nodes that may run services according to the table, and are absent or mismatched."""
         self.idle: set[int] = set()
         """The mismatched members that have reported in this ring that they run nothing."""
-        self.stop_times = StopTimes(local.host, status, self._on_stop_times_read)
+        self.stop_times = StopTimes(local, status, ledger.explain.stop_digest, self._on_stop_times_read)
         self.wants_unleased = self.has_failed_stop = False
         self._reset_time = 0.0
         self._without_ledger: set[int] = set()
@@ -49,7 +50,7 @@ class Takeover:
         """
         self._releasing: set[int] = set()
         self._logged: set[int] = set()
-        self._stages, self._digest = (0.0, 0.0), 0
+        self._stages, self._digest = Stages(), 0
         """This node's announced stop times (`StopTimes.stages`), and their checksum (`StopTimes.digest`).
 
         A reload does not lower these times while components of the old amf.conf might still run here.
@@ -79,7 +80,7 @@ class Takeover:
             frozenset(table.maintenance),
             self._workload,
             {nodeid: self.stop_times.of_node(nodeid) for nodeid in hosts},
-            facts.StopTimes(ceil(1000 * sum(self._stages)), self._digest, ceil(1000 * self._reset_time)),
+            facts.StopTimes(ceil(1000 * self._stages.total), self._digest, ceil(1000 * self._reset_time)),
             self.wants_unleased,
             may_run_unleased,
             self.has_failed_stop,
@@ -129,10 +130,10 @@ class Takeover:
         during that period. The 0 tells the other nodes to rely only on this node's total time.
         """
         here = self._status.nodeid
-        stages, digest = self.stop_times.stages(here), self.stop_times.digest(here)
+        stages, digest = self.stop_times.own_stages(), self.stop_times.digest(here)
         self._awaits_outdated = not self._runs_only_configured
         if self._awaits_outdated:
-            stages = max(stages[0], self._stages[0]), max(stages[1], self._stages[1])
+            stages = stages.at_least(self._stages)
             digest *= digest == self._digest
         self._stages, self._digest = stages, digest
 

@@ -187,6 +187,8 @@ class AgentDriver(ProcessDriver):
         timeout = ocf.action_timeout(component, "", "meta-data", ocf.METADATA_TIMEOUT)
         result = yield from self._act(component, Action("meta-data", timeout))
         self._metadata[component.name] = result.output
+        plan = self._env.stop_plans[component.name]
+        self._env.plan_stop(plan._replace(timeout=self.effective(component).times.terminate))
 
     @property
     def _group(self) -> Group:

@@ -7,7 +7,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Recovery, Unit
-from aisexec.services.base.programs import Command, Programs
+from aisexec.services.base.programs import Command, Programs, StopPlan
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
 from aisexec.services.failover.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
@@ -93,6 +93,14 @@ class UnitEnvironment:
     """The first fault of each component, by component name. It is kept until the component is stopped."""
     exit_requests: dict[str, int] = field(default_factory=dict)
     """The request number under which the guard reports that a component has exited, by component name."""
+    stop_plans: dict[str, StopPlan] = field(default_factory=dict)
+    """The plan that the guard has got for each running component, by component name."""
+
+    def plan_stop(self, plan: StopPlan) -> None:
+        """Send the guard a component's stop plan, unless the guard has the same one."""
+        if self.stop_plans.get(plan.component) != plan:
+            self.stop_plans[plan.component] = plan
+            self.host.programs.plan_stop(plan)
 
     def fault_of(self, component: Component) -> str:
         """Return the reason for a component's pending fault, or an empty string."""

@@ -221,6 +221,7 @@ class UnitRunner:
                 unit.outdated.add(component.name)
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.outdated_primary = component.name
+        unit.plan_stops()
 
     # Events from clients.
 
@@ -309,6 +310,7 @@ class UnitRunner:
         if old.group != config.group or old.components != config.components:
             self.unit.escalation = Escalation(self.unit.group)
         self.unit.csis.renumber()
+        self.unit.plan_stops()
 
 
 def _wait_for_change() -> Steps:

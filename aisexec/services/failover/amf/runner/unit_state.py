@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
 from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
+from aisexec.config.types.stop_time import command_timeout
+from aisexec.services.base.programs import StopPlan
 from aisexec.services.failover.amf.drivers import csi_assignments
 from aisexec.services.failover.amf.drivers.address import AddressDriver
 from aisexec.services.failover.amf.drivers.agent import AgentDriver
@@ -20,6 +22,7 @@ from aisexec.services.failover.amf.drivers.proxied import ProxiedDriver
 from aisexec.services.failover.amf.messages import RunningUnit
 from aisexec.services.failover.amf.runner.checks import Checks
 from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
+from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
 from aisexec.services.failover.amf.runner.strays import Strays
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
 from aisexec.services.failover.amf.table.replica_record import DataState
@@ -58,6 +61,8 @@ class Neighbours:
     """
     unstoppable: set[str] = field(default_factory=set)
     """The components whose failed stop is a reason to fence this node."""
+    on_systemd_start: Callable[[str], None] = lambda unit: None
+    """Called with the name of a systemd unit that is about to be started."""
 
 
 class LocalUnit:
@@ -103,6 +108,7 @@ class LocalUnit:
         self.held.clear()
         self.checks.clear()
         self.env.faults.clear()
+        self.env.stop_plans.clear()
         self.agent.promoted = ""
         self.activity = Activity.IDLE
         self.subject: Component | None = None
@@ -157,6 +163,17 @@ class LocalUnit:
         if component.name in self.running:
             recheck = self.is_in_maintenance and component.kind in _OPERATOR_CAN_START
             self.env.faults.setdefault(component.name, Fault(component, reason, Recovery(recovery), recheck))
+
+    def plan_stops(self) -> None:
+        """Tell the guard how to stop the running components by itself, as far as it does not know yet."""
+        if not self.running:
+            return
+        cluster = self.env.host.table.cluster
+        service, after = service_name(cluster, self.config), services_before(cluster, self.config)
+        for position, one in enumerate(self.components):
+            if one.name in self.running and one.kind is not Kind.EXTERNAL:
+                timeout = command_timeout(one) or self.drivers[one.kind].effective(one).times.terminate
+                self.env.plan_stop(StopPlan(one.name, service, position, after, timeout))
 
     def take_over_checks(self) -> None:
         """If a reload has changed only the components' checks, apply the change without stopping them."""

@@ -89,6 +89,9 @@ class UnitSteps:
         self._reporter.start_slow_step_timer()
         unit.running.add(name)
         unit.hold(component)
+        unit.plan_stops()
+        if component.systemd_unit:
+            unit.neighbours.on_systemd_start(component.systemd_unit)
         driver = unit.drivers[component.kind]
         unit.takes_over_stray = unit.neighbours.strays.forget(name)
         try:
@@ -299,6 +302,7 @@ class UnitSteps:
         unit.outdated.discard(component.name)
         unit.checks.stop(component)
         env.faults.pop(component.name, None)
+        env.stop_plans.pop(component.name, None)
 
     def _await_dependents(self) -> Steps:
         self.withdraw()
