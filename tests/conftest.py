@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from tests.harness import forking
+from tests.harness import forking, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
@@ -37,6 +37,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config):
     gc.set_threshold(*GC_THRESHOLDS)
+    stalls.is_strict = config.getoption("--tier") == "all"
     # This profile is deterministic and has no deadline. With --hypothesis-profile=default, inputs are new.
     if not config.getoption("--hypothesis-profile"):
         settings.load_profile("ci")

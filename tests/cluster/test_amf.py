@@ -21,6 +21,7 @@ from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.power import lose_power
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 PORT = 8000
@@ -139,12 +140,12 @@ def test_program_that_dies_or_hangs_is_restarted_on_its_node(env: WebCluster) ->
     wait_until(lambda: env.checked.read_text() == str(first.pid), TIMEOUT, "a check that passes")
     os.kill(first.pid, signal.SIGKILL)
     second = env.wait_for(lambda answer: answer.pid != first.pid)
-    assert env.outage() < 1
+    assert env.outage() < bound(1)
     # A hang before the first successful check counts as a failed start, which moves the service.
     wait_until(lambda: env.checked.read_text() == str(second.pid), TIMEOUT, "a check that passes")
     os.kill(second.pid, signal.SIGSTOP)
     env.wait_for(lambda answer: answer.pid not in (first.pid, second.pid))
-    assert env.outage() < 5
+    assert env.outage() < bound(5)
     env.assert_answered("node1")
 
 
@@ -154,7 +155,7 @@ def test_failover_when_the_node_stops_cleanly(env: WebCluster) -> None:
     env.nodes[1].stop()
     env.wait_for(lambda answer: answer.node == "node2")
     env.assert_answered("node1", "node2")
-    assert env.outage() < 1
+    assert env.outage() < bound(1)
 
 
 @pytest.mark.alone
@@ -162,7 +163,7 @@ def test_failover_when_the_node_loses_power(env: WebCluster) -> None:
     env.lose_power(1)
     env.wait_for(lambda answer: answer.node == "node2")
     env.assert_answered("node1", "node2")
-    assert env.outage() < TAKEOVER + 1
+    assert env.outage() < bound(TAKEOVER + 1)
 
 
 class TestFencing:
@@ -184,7 +185,7 @@ class TestFencing:
         env.wait_for(lambda answer: answer.node == "node2")
         assert fence.off == [*started_late, "node1"]
         # This covers the token timeout, consensus and the start of the program.
-        assert env.outage() < 3.5
+        assert env.outage() < bound(3.5)
 
 
 @pytest.mark.tier("all")
@@ -277,7 +278,7 @@ def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None
     wait_until(lambda: amf("status")[0] == 0, TIMEOUT, "the status is healthy")
     assert amf("move", "web") == (0, "")
     assert env.wait_for().node == "node2"
-    assert env.outage() < 1.0  # the manual says "a fraction of a second"
+    assert env.outage() < bound(1.0)  # the manual says "a fraction of a second"
     assert amf("move", "web", "node3") == (0, "")
     assert env.wait_for().node == "node3"
     env.assert_answered("node1", "node2", "node3")

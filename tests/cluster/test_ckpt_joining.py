@@ -14,6 +14,7 @@ from tests.conftest import need
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
+from tests.harness.stalls import bound
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone]
 
@@ -91,4 +92,4 @@ def test_state_transfer_does_not_stall_clients(rings: Rings) -> None:
         assert reader.read(f"{number}") == writers[1].read(f"{number}"), number
     assert one.times
     assert other.times
-    assert max(waits, default=0.0) < LONGEST_ROUND
+    assert max(waits, default=0.0) < bound(LONGEST_ROUND)

@@ -20,6 +20,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.node import Node
 from tests.harness.overload import Greedy, Latency, Probe, counters
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.alone, pytest.mark.executed]
@@ -67,7 +68,7 @@ def check(what: str, quiet: Latency, busy: Latency) -> None:
     """Assert that the latency under load is within the limits."""
     print(f"\n{what}\n    before: {quiet}\n    meanwhile: {busy}")
     assert busy.mcast.median < max(MEDIAN_MAX, TIMES_QUIET * quiet.mcast.median), busy
-    assert busy.mcast.p99 < max(P99_MAX, TIMES_QUIET * quiet.mcast.p99), busy
+    assert busy.mcast.p99 < max(bound(P99_MAX), TIMES_QUIET * quiet.mcast.p99), busy
     assert busy.query.median < max(QUERY_MEDIAN_MAX, TIMES_QUIET * quiet.query.median), busy
 
 

@@ -11,8 +11,9 @@ from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import Node
 from tests.harness.programs import HistoryProgram
+from tests.harness.stalls import bound
 
-FAST = Settings(totem={"token": 400, "token_coefficient": 0})
+FAST = Settings(totem={"token": 1000, "token_coefficient": 0})
 
 
 def wait_summary(node: Node, pattern: str, since: int) -> str:
@@ -45,7 +46,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     line = wait_summary(one, "left: 3", mark)
     assert re.search(r"ring \S+ of nodes 1 2; left: 3 \(no response", line)
     # The outage is the token timeout plus consensus, with an allowance for a loaded machine.
-    assert 0.8 < seconds(line) < 5
+    assert 2 < seconds(line) < bound(6)
     cluster.wait_formed([1, 2])
 
     mark = one.log.mark()
@@ -58,7 +59,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     line = wait_summary(one, "left: 2", mark)
     assert "left: 2 (left cleanly); " in line
     assert "without service since node 2 announced that it is leaving" in line
-    assert seconds(line) < 0.8
+    assert seconds(line) < bound(0.8)
     cluster.wait_formed([1, 3])
     restart(two, one)
 

@@ -14,6 +14,7 @@ from aisexec.config.types.lease_length import STOPPING, lease_length
 from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need, variant
 from tests.harness.node import RESTART_TOKEN, Node
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 PAST_THE_LEASE = lease_length(RESTART_TOKEN / 1000, 1.2 * RESTART_TOKEN / 1000) + STOPPING + 1
@@ -58,7 +59,7 @@ def assert_keeps_running(env: WebCluster, during: Callable[[], object]) -> None:
     joined = time.monotonic()
     last = env.wait_for(lambda answer: answer.asked > joined + PAST_THE_LEASE)
     assert (last.node, last.pid) == (first.node, first.pid), env.logs()
-    assert env.outage() < 0.5, env.logs()
+    assert env.outage() < bound(0.5), env.logs()
     env.assert_answered(first.node)
 
 

@@ -19,6 +19,7 @@ from tests.cluster.test_amf import TAKEOVER, TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.fence import Fence
 from tests.harness.node import Node
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 PAST_THE_LEASE = TAKEOVER + 2
@@ -58,8 +59,9 @@ def written(file: Path) -> float:
 def assert_keeps_running(env: WebCluster, job: Path) -> None:
     """Assert that the service and the locked command run without a gap for longer than a lease."""
     lost = time.monotonic()
-    env.wait_for(lambda answer: answer.asked > lost + PAST_THE_LEASE)
-    assert env.outage() < 0.5, env.logs()
+    first = env.wait_for()
+    assert env.wait_for(lambda answer: answer.asked > lost + PAST_THE_LEASE).pid == first.pid, env.logs()
+    assert env.outage() < bound(0.5), env.logs()
     env.assert_answered("node1")
     last = written(job)
     wait_until(lambda: written(job) > last, TIMEOUT, env.logs)
