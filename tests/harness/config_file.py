@@ -10,6 +10,10 @@ from pathlib import Path
 
 Section = Mapping[str, object]
 
+KNET_TOKEN = 3000
+"""A token timeout in milliseconds with which knet links survive a stall. A link is down after a quarter of
+that timeout without an answer to a ping that is due, so 1000 is too short for knet."""
+
 
 @dataclass
 class Settings:

@@ -6,7 +6,7 @@ import contextlib
 from pathlib import Path
 
 from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings, encryption
+from tests.harness.config_file import KNET_TOKEN, Settings, encryption
 
 WHOLE_TIMEOUT = 10.0
 """If the previous test's cluster does not form one ring within this many seconds, it is replaced."""
@@ -37,7 +37,7 @@ class Rings:
     def _settings(transport: str, directory: Path) -> Settings:
         settings = Settings(transport=transport)
         if transport == "knet":
-            settings.totem |= encryption(directory)
+            settings.totem |= {"token": KNET_TOKEN, **encryption(directory)}
         return settings
 
     def _whole(self) -> bool:

@@ -20,11 +20,12 @@ from libais.errors import CsError
 from tests.conftest import NewCluster, need, variant
 from tests.harness import scenarios
 from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings, encryption
+from tests.harness.config_file import KNET_TOKEN, Settings, encryption
 from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
 from tests.harness.quorum_transcript import flush_ring
 from tests.harness.scenarios import Group, wait_traffic
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.alone
@@ -123,7 +124,7 @@ def test_long_messages_arrive_when_the_path_drops_long_packets(
     began = time.monotonic()
     group[2].send(20, 60_000, 60_000, 1)
     wait_until(lambda: all(p.delivered() >= 20 for p in group.programs.values()), 20, "20 messages")
-    assert time.monotonic() - began < CONVERGENCE
+    assert time.monotonic() - began < bound(CONVERGENCE)
     assert cluster.wait_formed() == ring
 
 
@@ -197,7 +198,7 @@ def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
     need("sa")
-    cluster = new_cluster("sa", knet(tmp_path, links=2))
+    cluster = new_cluster("sa", knet(tmp_path, links=2, token=KNET_TOKEN))
     cluster.start()
 
     def lines(nodeid: int, *command: str) -> list[str]:
@@ -237,7 +238,7 @@ def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
 def test_total_order_with_each_cipher_and_hash(
     mix: str, cipher: str, digest: str, model: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    totem = {**encryption(tmp_path, cipher, digest), "crypto_model": model, "token": 1000}
+    totem = {**encryption(tmp_path, cipher, digest), "crypto_model": model, "token": KNET_TOKEN}
     cluster = new_cluster(mix, Settings(transport="knet", totem=totem))
     cluster.start()
     scenarios.total_order(cluster, tmp_path)
@@ -266,7 +267,7 @@ def test_compressed_frames_are_read_on_both_sides(
     # At the default level 0, corosync's bzip2 does not compress.
     level = 1 if model == "bzip2" else 0
     cluster = new_cluster(
-        "sa", knet(tmp_path, knet_compression_model=model, knet_compression_level=level)
+        "sa", knet(tmp_path, token=KNET_TOKEN, knet_compression_model=model, knet_compression_level=level)
     )
     cluster.start()
     group = Group(cluster, tmp_path)
@@ -386,7 +387,7 @@ def reload(cluster: Cluster, nodeid: int) -> None:
 @pytest.mark.tier("all")
 def test_a_link_is_added_and_the_old_one_removed(new_cluster: NewCluster, tmp_path: Path) -> None:
     need("ssa")
-    cluster = new_cluster("ssa", knet(tmp_path, links=2))
+    cluster = new_cluster("ssa", knet(tmp_path, links=2, token=KNET_TOKEN))
     both = {node: node.configuration.read_text() for node in cluster.nodes.values()}
     without = {link: re.compile(rf"^ *ring{link}_addr:.*\n", re.M) for link in (0, 1)}
     for node, text in both.items():
@@ -429,7 +430,7 @@ def reload_by_our_tool(cluster: Cluster, nodeid: int) -> tuple[int, str]:
 def test_reload_reports_a_link_that_cannot_be_opened(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    cluster = new_cluster("sa", knet(tmp_path, links=2))
+    cluster = new_cluster("sa", knet(tmp_path, links=2, token=KNET_TOKEN))
     both = {node: node.configuration.read_text() for node in cluster.nodes.values()}
     for node, text in both.items():
         node.configuration.write_text(re.sub(r"ring1_addr:.*", "", text))
