@@ -20,11 +20,13 @@ from tests.bench.rounds import Bench
 from tests.conftest import need, variant
 from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
+from tests.harness.stalls import STALL
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.alone
 
-SECONDS = 0.3
+SECONDS = 0.3 + STALL
+"""The length of a run, of which a stall leaves enough to measure."""
 
 
 def member(node: Node, group: str, *, preferred: bool = False) -> Member:

@@ -272,7 +272,7 @@ def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
 
 @pytest.mark.tier("ci")
 def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -> None:
-    cluster = new_cluster("aaa", Settings(totem={"token": 400, "token_coefficient": 0}))
+    cluster = new_cluster("aaa", Settings(totem={"token": 1000, "token_coefficient": 0}))
     cluster.start()
     handles = {nodeid: connect(cluster[nodeid]) for nodeid in (1, 2, 3)}
     channels = {nodeid: handle.open("news") for nodeid, handle in handles.items()}

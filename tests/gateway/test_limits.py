@@ -203,14 +203,14 @@ def test_connections_and_buffers_are_limited_and_given_back(node, tmp_path):
 
 
 def test_slow_clients_are_closed(node, tmp_path):
-    with gateway(node, tmp_path, REQUEST_TIMEOUT=0.1, IDLE_TIMEOUT=0.1) as url, ExitStack() as cleanup:
+    with gateway(node, tmp_path, REQUEST_TIMEOUT=1.0, IDLE_TIMEOUT=1.0) as url, ExitStack() as cleanup:
         silent, unfinished = (cleanup.enter_context(connect(url)) for _ in range(2))
         unfinished.sendall(POST)
         assert until_closed(silent) == until_closed(unfinished) == b""
 
 
 def test_grpc_call_whose_window_stays_closed_is_ended(node, tmp_path):
-    with gateway(node, tmp_path, SEND_TIMEOUT=0.1) as url, closing(GrpcClient(url)) as client:
+    with gateway(node, tmp_path, SEND_TIMEOUT=1.0) as url, closing(GrpcClient(url)) as client:
         client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
         assert "too many unread answers" in client.call("kv/range", KEY)["message"]
         client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1000})

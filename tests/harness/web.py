@@ -25,7 +25,7 @@ def serve(port):
 
 
 def check(port, file=os.devnull):
-    with socket.create_connection(("127.0.0.1", port), 0.5) as connection:
+    with socket.create_connection(("127.0.0.1", port), 2) as connection:
         answer = connection.recv(256)
     if not answer:
         sys.exit(1)

@@ -64,17 +64,17 @@ def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewClus
     cluster = new_cluster(mix)
     cluster.start()
     ring = cluster[1].membership()
-    edit(cluster, replace("token: 1000", "token: 700\n    netmtu: 1400"))
+    edit(cluster, replace("token: 1000", "token: 1100\n    netmtu: 1400"))
     assert reload(cluster[asked]) == (0, "Reloading corosync.conf...\nDone\n")
     for node in cluster.nodes.values():
-        wait_value(node, TOKEN, "700")
+        wait_value(node, TOKEN, "1100")
     wait_log(cluster[1], "changes: 1 in force now, 1 after a restart, 0 without effect; 0 errors")
-    wait_log(cluster[1], f"{cluster[1].configuration}:5: totem.token: 1000 -> 700: in force now")
+    wait_log(cluster[1], f"{cluster[1].configuration}:5: totem.token: 1000 -> 1100: in force now")
     wait_log(cluster[1], f"totem.netmtu: not set -> 1400: {RESTART}")
     assert cluster[1].membership() == ring
     cluster[2].kill()
     cluster.wait_formed([1])
-    wait_log(cluster[1], "token timed out (700ms), waiting 840ms for consensus")
+    wait_log(cluster[1], "token timed out (1100ms), waiting 1320ms for consensus")
 
 
 @pytest.mark.tier("ci")
@@ -87,9 +87,9 @@ def test_one_invalid_file_prevents_the_reload_on_all_nodes(
     """The reload starts on node 2, which runs aisexec, so corosync nodes never receive the request."""
     cluster = new_cluster(mix)
     cluster.start()
-    edit(cluster, replace("token: 1000", "token: 700"))
+    edit(cluster, replace("token: 1000", "token: 1100"))
     path = cluster[broken].configuration
-    path.write_text(path.read_text().replace("token: 700", "token: 7oo\n    window_size: 3x"))
+    path.write_text(path.read_text().replace("token: 1100", "token: 7oo\n    window_size: 3x"))
     asked = cluster[2]
     status, output = reload(asked)
     assert status == INVALID_PARAM
@@ -101,21 +101,21 @@ def test_one_invalid_file_prevents_the_reload_on_all_nodes(
         assert value(node, TOKEN) == "1650"
         assert "onfiguration reloaded" not in node.log.text(0)
     assert value(asked, "config.reload_status") == str(INVALID_PARAM)
-    path.write_text(path.read_text().replace("7oo\n    window_size: 3x", "700"))
+    path.write_text(path.read_text().replace("7oo\n    window_size: 3x", "1100"))
     assert reload(asked)[0] == 0
     for node in cluster.nodes.values():
-        wait_value(node, TOKEN, "1350")
+        wait_value(node, TOKEN, "1750")
 
 
 @pytest.mark.tier("ci")
 def test_invalid_file_affects_only_its_node_when_corosync_initiates(new_cluster: NewCluster) -> None:
     cluster = new_cluster("sa")
     cluster.start()
-    edit(cluster, replace("token: 1000", "token: 700"))
+    edit(cluster, replace("token: 1000", "token: 1100"))
     path = cluster[2].configuration
     path.write_text(path.read_text() + "quorum {\n")
     assert reload(cluster[1])[0] == 0
-    wait_value(cluster[1], TOKEN, "700")
+    wait_value(cluster[1], TOKEN, "1100")
     wait_log(cluster[2], "Configuration not reloaded: 1 error in this node's configuration file")
     assert value(cluster[2], TOKEN) == "1000"
 

@@ -64,13 +64,16 @@ from types import SimpleNamespace
 import gevent
 from aisexec.start import RESTART_SIGNAL, _watch_signals
 machine = SimpleNamespace(is_restarting=False)
-driver = SimpleNamespace(shut_down=lambda reason: print(machine.is_restarting))
+seen = []
+driver = SimpleNamespace(shut_down=lambda reason: seen.append(machine.is_restarting))
 logger = SimpleNamespace(reopen=print, log=print)
 watchers = _watch_signals(driver, logger, None, machine)
 gevent.sleep(0)
 for number in (RESTART_SIGNAL, signal.SIGTERM):
     os.kill(os.getpid(), number)
-gevent.sleep(0.01)
+while len(seen) < 2:
+    gevent.sleep(0.01)
+print(*seen, sep="\\n")
 """
 
 

@@ -423,11 +423,12 @@ def test_accept_without_descriptors_does_not_spin(world: World) -> None:
 
 
 def test_half_open_connections_are_dropped(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(acceptor_module, "HANDSHAKE_TIMEOUT", 0.1)
-    silent = raw_connection()
-    partial = raw_connection()
-    partial.send(b"\xff" * 23)
-    until(lambda: ends(silent) and ends(partial))
+    with monkeypatch.context() as patch:
+        patch.setattr(acceptor_module, "HANDSHAKE_TIMEOUT", 0.1)
+        silent = raw_connection()
+        partial = raw_connection()
+        partial.send(b"\xff" * 23)
+        until(lambda: ends(silent) and ends(partial))
     assert world.log_has("no set-up request")
     assert world.client().error == 0
 
