@@ -23,6 +23,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import bound_to, inside
 from tests.harness.node import TIMEOUT, Node
+from tests.harness.stalls import lower_bound
 from tests.harness.wait import POLL, wait_until
 from tests.unit.guard.client import processes_with
 
@@ -233,7 +234,7 @@ def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewClust
         cluster.partition((1, 2), (3,))
         wait_for(lambda: waiter.lock is not None or is_lost())
         waiter.wait()
-        assert time.monotonic() - held > STOPPING - 5 * POLL
+        assert time.monotonic() - held > lower_bound(STOPPING - 5 * POLL)
         assert lock.lost
         cluster.heal()
         cluster.wait_formed((1, 2, 3))

@@ -10,3 +10,8 @@ is_strict = False
 def bound(seconds: float) -> float:
     """Return an upper bound on real time. Below the tier `all`, it has room for a stall and its aftermath."""
     return seconds if is_strict else seconds + 2 * STALL
+
+
+def lower_bound(seconds: float) -> float:
+    """Return a lower bound on the time since an event that a stall can make a test see late."""
+    return seconds if is_strict else seconds - STALL
