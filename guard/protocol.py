@@ -66,7 +66,7 @@ class Run(NamedTuple):
     input: str = ""
     """The text on the command's standard input."""
     last: bool = False
-    """If True, the cleanup command runs after everything else has been stopped and unmounted."""
+    """If True and there is no StopPlan, the cleanup command runs after the service's other stops."""
 
 
 class Start(NamedTuple):
@@ -247,14 +247,27 @@ class Recall(NamedTuple):
     """Ask for the text of HandOver. It is a reconnected executive's first request. The reply is Recalled."""
 
 
+class Upgrade(NamedTuple):
+    """Execute another build of the guard in place, as soon as that is safe. Recalled reports the success.
+
+    A guard before release 1.6.0 rejects this request.
+    """
+
+    argv: list[str]
+    """The command that runs the new guard's `main`, without arguments."""
+    release: str
+    build: str
+    """A checksum of the installation. A guard of the same build ignores the request."""
+
+
 REQUESTS: Final = (
     Run, Start, Stop, Watch, WatchUnit, Unwatch, AddAddress, RemoveAddress, Mount, Unmount, Announce, Keep,
-    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan,
+    Lease, AllowPause, Heard, WatchLink, HandOver, Recall, StartTimeout, StopPlan, Upgrade,
 )  # fmt: skip
 Request = (
     Run | Start | Stop | Watch | WatchUnit | Unwatch | AddAddress | RemoveAddress | Mount
     | Unmount | Announce | Keep | Lease | AllowPause | Heard | WatchLink | HandOver | Recall | StartTimeout
-    | StopPlan
+    | StopPlan | Upgrade
 )  # fmt: skip
 
 
@@ -281,6 +294,19 @@ class Notification(NamedTuple):
     timestamp_format: str = ""
     """The format in which the command gets `time` as CRM_alert_timestamp. Empty omits the variable."""
 
+
+KILL_UNIT: Final = (
+    "/bin/sh",
+    "-c",
+    'systemctl stop --no-block "$0"\n'
+    'systemctl kill --signal=SIGKILL "$0" 2>/dev/null\n'
+    'exec systemctl stop "$0"\n',
+)
+"""A prefix for the name of a systemd unit. It kills the unit, because other nodes do not wait for a slow
+stop. Queuing the stop first keeps systemd from restarting the unit. It is part of the configuration digest.
+
+The guard recognises a unit by a cleanup command that ends in this prefix and a name.
+"""
 
 STOPPER: Final = "aisexec-stopper"
 """Stands for the program in stopper.py at the start of a cleanup command. The executive replaces it."""
@@ -410,7 +436,7 @@ class Recalled(NamedTuple):
     text: str
     """What the previous executive has handed over, or empty."""
     release: str
-    """The release of the executive that has started the guard."""
+    """The release of the executive that has started or upgraded the guard."""
     is_busy: bool
     """False if the guard runs and stops nothing, so that a new one can replace it."""
     is_late: bool = False

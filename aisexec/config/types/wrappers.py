@@ -5,17 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import META
-
-KILL_UNIT: Final = (
-    "/bin/sh",
-    "-c",
-    'systemctl stop --no-block "$0"\n'
-    'systemctl kill --signal=SIGKILL "$0" 2>/dev/null\n'
-    'exec systemctl stop "$0"\n',
-)
-"""A prefix for the name of a systemd unit. It kills the unit, because other nodes do not wait for a slow
-stop. Queuing the stop first keeps systemd from restarting the unit. It is part of the configuration digest.
-"""
+from aisexec_guard.protocol import KILL_UNIT as KILL_UNIT
 
 UNLESS_MISSING: Final = ("/bin/sh", "-c", '"$@" || { status=$?; [ $status = 5 ] || exit $status; }', "sh")
 """A prefix for a command that stops a unit. systemctl exits with 5 only if the unit neither exists nor runs,

@@ -1,0 +1,220 @@
+"""What the core asks of the machine. The kernel layer carries the effects out in order, and none blocks.
+
+`resource` is the number of the resource that has caused an effect. The events that answer it carry it too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from aisexec_guard.core.mount_table import MountIdentity
+from aisexec_guard.protocol import Report, Unwatch, Watch, WatchLink, WatchUnit
+
+
+class Send(NamedTuple):
+    """Send a report to the executive, if one is connected."""
+
+    report: Report
+
+
+class Save(NamedTuple):
+    """Write `Guard.record()` to the record file, from which the next guard starts after a crash."""
+
+
+class Reexecute(NamedTuple):
+    """Execute a new guard in this process, and give it `Guard.snapshot()`. ReexecuteFailed may answer."""
+
+    argv: list[str]
+
+
+# Processes.
+
+
+class Identity(NamedTuple):
+    """The execution settings of a program. The fields are those of `protocol.Run`."""
+
+    user: str = ""
+    directory: str = "/"
+    limits: Mapping[str, Sequence[int]] = {}
+    input: str = ""
+
+
+AS_GUARD: Final = Identity()
+
+
+class Spawn(NamedTuple):
+    """Start a program below a subreaper of its own. Executed, Exited and Emptied follow in this order."""
+
+    resource: int
+    component: str
+    argv: Sequence[str]
+    env: Mapping[str, str]
+    identity: Identity = AS_GUARD
+    log: str = ""
+    """The tag under which the output goes to the system log, or empty."""
+
+
+class AdoptLeftovers(NamedTuple):
+    """Make the processes that an earlier guard has left this resource's own. Emptied follows their end."""
+
+    resource: int
+
+
+class Terminate(NamedTuple):
+    """Send SIGTERM once to each of the resource's processes."""
+
+    resource: int
+
+
+class Kill(NamedTuple):
+    """Send SIGKILL to the resource's processes until none is left."""
+
+    resource: int
+
+
+class Freeze(NamedTuple):
+    """Send SIGSTOP to the resource's processes."""
+
+    resource: int
+
+
+class Thaw(NamedTuple):
+    """Let the processes of Freeze continue."""
+
+    resource: int
+
+
+class LookAtProcesses(NamedTuple):
+    """Deliver the resource's pending events, and then ProcessesSeen."""
+
+    resource: int
+
+
+# systemd units. The core runs systemctl with Spawn.
+
+
+class KillCgroup(NamedTuple):
+    """Send SIGKILL once to all processes in and below a cgroup, which is named as systemd names it."""
+
+    resource: int
+    cgroup: str
+
+
+class LookAtCgroup(NamedTuple):
+    """CgroupSeen answers."""
+
+    resource: int
+    cgroup: str
+
+
+class SetDropIn(NamedTuple):
+    """Keep systemd from restarting a component's unit or stopping it early. An empty `unit` ends that."""
+
+    component: str
+    unit: str
+
+
+class ResetDropIns(NamedTuple):
+    """Remove the drop-ins of all components, including those of an earlier guard."""
+
+
+# Virtual IPs.
+
+UNKNOWN_DEVICE: Final = -1
+"""The interface index of an address in the record of a guard before release 1.6.0."""
+
+
+class ProbeAddress(NamedTuple):
+    """Find an address's device, and check that no host has the address. AddressProbed answers."""
+
+    resource: int
+    address: str
+    device: str
+    probes: bool
+
+
+class AssignAddress(NamedTuple):
+    """Add an address and keep it in place. AddressSeen answers, and reports each move to another device."""
+
+    resource: int
+    address: str
+    device: str
+    probes: bool
+    interface: int
+
+
+class WithdrawAddress(NamedTuple):
+    """Cancel an address's probe, and remove it from the device with this index, if any. AddressSeen answers.
+    """
+
+    resource: int
+    address: str
+    interface: int
+
+
+class RenewAddresses(NamedTuple):
+    """Fit the kernel's lifetime of all present and future addresses to a lease that lasts until then."""
+
+    until: float
+
+
+class AnnounceAddresses(NamedTuple):
+    """Announce all addresses to the neighbours again."""
+
+
+# File systems. ResolveMount, ReleaseMount and AbortMount run in a helper, which may hang.
+
+
+class ResolveMount(NamedTuple):
+    """Look up a device and a mount point. MountResolved answers. An empty directory is not looked up."""
+
+    resource: int
+    device: str
+    directory: str
+
+
+class LookAtMounts(NamedTuple):
+    """MountsSeen answers."""
+
+    resource: int
+
+
+class ReleaseMount(NamedTuple):
+    """Kill a file system's users, unmount it and test its device, each if asked. MountReleased answers."""
+
+    resource: int
+    identity: MountIdentity
+    evicts: bool
+    """If True, the users of `identity.device` are killed, provided that `node` is still busy."""
+    unmounts: bool
+    """If True, the mount is unmounted, provided that its path still leads to `identity`."""
+    is_lazy: bool
+    is_forced: bool
+    node: str
+    """The path of the block device, or empty."""
+
+
+class AbortMount(NamedTuple):
+    """Fail the requests that wait for a file system's server, by a forced unmount. Nothing answers."""
+
+    resource: int
+    identity: MountIdentity
+
+
+# Watches only look, so the core passes them on. Their reports arrive as Observed.
+
+
+class Observe(NamedTuple):
+    """Begin or end a watch."""
+
+    request: Watch | WatchUnit | WatchLink | Unwatch
+    is_repeated: bool = False
+    """True after an upgrade. The watch then reports its state even if that is the assumed one."""
+
+
+Effect = (
+    Send | Save | Reexecute | Spawn | AdoptLeftovers | Terminate | Kill | Freeze | Thaw | LookAtProcesses
+    | KillCgroup | LookAtCgroup | SetDropIn | ResetDropIns | ProbeAddress | AssignAddress | WithdrawAddress
+    | RenewAddresses | AnnounceAddresses | ResolveMount | LookAtMounts | ReleaseMount | AbortMount | Observe
+)  # fmt: skip

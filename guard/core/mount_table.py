@@ -1,0 +1,81 @@
+"""The mount table of a process, as in /proc/PID/mountinfo (proc(5))."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+_ESCAPED: Final = re.compile(rb"\\([0-7]{3})")
+
+
+class MountIdentity(NamedTuple):
+    """Identifies a mount. The kernel reuses mount ids, so the id alone would not do."""
+
+    mount_id: int
+    device: str
+    """The major and minor number of the file system, such as 8:1."""
+    root: str
+    """The directory of the file system that is mounted."""
+
+
+class Entry(NamedTuple):
+    """A line of mountinfo."""
+
+    mount_id: int
+    parent: int
+    device: str
+    root: str
+    directory: str
+    source: str
+
+    @property
+    def identity(self) -> MountIdentity:
+        return MountIdentity(self.mount_id, self.device, self.root)
+
+
+def parse(text: bytes) -> list[Entry]:
+    """Parse mountinfo. The kernel escapes only space, tab, newline and backslash, so names have other bytes.
+    """
+    table = []
+    for fields in (line.split(b" ") for line in text.split(b"\n") if line):
+        names = fields[3], fields[4], fields[fields.index(b"-", 6) + 2]
+        table.append(Entry(int(fields[0]), int(fields[1]), fields[2].decode(), *map(_unescape, names)))
+    return table
+
+
+def _unescape(field: bytes) -> str:
+    return os.fsdecode(_ESCAPED.sub(lambda match: bytes([int(match[1], 8) & 0xFF]), field))
+
+
+def find(table: Sequence[Entry], identity: MountIdentity) -> Entry | None:
+    """Return the mount with this identity, wherever it is mounted by now."""
+    return next((one for one in table if one.mount_id == identity[0] and one.identity == identity), None)
+
+
+def mounts_on_path(table: Sequence[Entry], directory: str) -> list[Entry]:
+    """Return the mounts that a lookup of a directory crosses. The last one holds the directory."""
+    known, inside = {one.mount_id for one in table}, f"{directory}/"
+    candidates = [one for one in table if inside.startswith(f"{one.directory.rstrip('/')}/")]
+    crossed: list[Entry] = []
+    children = [one for one in candidates if one.parent not in known or one.parent == one.mount_id]
+    while children:
+        # A mount nearer to the root hides the mounts below its directory that have the same parent.
+        crossed.append(last := min(reversed(children), key=lambda one: len(one.directory)))
+        children = [one for one in candidates if one.parent == last.mount_id and one not in crossed]
+    return crossed
+
+
+def covering(table: Sequence[Entry], entry: Entry) -> Entry | None:
+    """Return the other mount to which the path of `entry` leads, if there is one."""
+    return next((one for one in mounts_on_path(table, entry.directory)[-1:] if one != entry), None)
+
+
+def inner(table: Sequence[Entry], entry: Entry) -> Entry | None:
+    """Return a mount on a directory of `entry`, if there is one."""
+    return next((one for one in table if one.parent == entry.mount_id and one != entry), None)
+
+
+def is_root_device(table: Sequence[Entry], device: str) -> bool:
+    return any(one.directory == "/" and one.device == device for one in table)

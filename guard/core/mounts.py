@@ -1,0 +1,313 @@
+"""A mounted file system.
+
+A disk is released when its device can be opened exclusively, because the kernel may write to it until then.
+Any other file system is released when it is detached.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import inf
+from typing import ClassVar, Final
+
+from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount, SetDropIn
+from aisexec_guard.core.events import MountReleased, MountResolved, MountsChanged, MountsSeen
+from aisexec_guard.core.mount_table import Entry, MountIdentity, covering, find, inner, is_root_device
+from aisexec_guard.core.processes import Processes, Role, spawn
+from aisexec_guard.core.resource import (
+    ABSENT,
+    ACQUIRING,
+    HELD,
+    LEASE_POLL_INTERVAL,
+    RELEASING,
+    STUCK,
+    Acquire,
+    Context,
+    Finished,
+    Hung,
+    Release,
+    Resource,
+    Row,
+    Table,
+    Timeout,
+    Upgraded,
+    ignore,
+)
+from aisexec_guard.core.unit_names import mount_unit
+from aisexec_guard.protocol import TEXT_MAX, UNKNOWN_STATUS, Ended, Mounted
+
+EVICTION_TIME: Final = 5.0
+"""Seconds after the stop timeout in which a file system must become free, once its users are killed."""
+RETRY_DELAYS: Final = (0.05, 1.0)
+"""The least and the most seconds between attempts to unmount. The delay grows with the time spent."""
+HELPERS_MAX: Final = 4
+"""The most helpers that may hang on one file system. No further attempt is made until one returns."""
+
+FSTAB_HINT: Final = ", and add noauto to its entry in /etc/fstab, if any"
+
+
+@dataclass(slots=True, eq=False)
+class FileSystem(Resource):
+    source: str = ""
+    directory: str = ""
+    options: list[str] = field(default_factory=list)
+    """The options of mount(8)."""
+    number: int = 0
+    timeout: float = 0.0
+    is_attempted: bool = False
+    """True once mount(8) may have run. Nothing was mounted on the directory just before."""
+    node: str = ""
+    """The path of the block device, or empty if the file system is not on a disk."""
+    node_number: str = ""
+    mount_id: int = -1
+    device: str = ""
+    root: str = ""
+    """With `mount_id` and `device`, this is the identity. `device` is empty while that is unknown."""
+    is_own: bool = False
+    """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
+    is_lost: bool = False
+    """True if the device may have been free, and so mounted by others, while no guard watched it."""
+    reason: str = ""
+    """Why the file system is not mounted or released yet."""
+    helpers: int = 0
+    began_at: float = 0.0
+    retry_at: float = inf
+    evict_at: float = inf
+    give_up_at: float = inf
+
+    @property
+    def identity(self) -> MountIdentity:
+        return MountIdentity(self.mount_id, self.device, self.root)
+
+    # Mounting.
+
+    def _acquire(self, context: Context, event: Acquire) -> None:
+        self.number, _, self.source, self.directory, kind, options, self.timeout = event.request
+        self.options = [*(["-t", kind] if kind else []), *(["-o", options] if options else [])]
+        self.state, self.give_up_at = ACQUIRING, context.now + self.timeout
+        self._on_acquire_timeout(context)
+
+    def _acquire_again(self, context: Context, event: Acquire) -> None:
+        is_held = self.state is HELD and not self.reason and event.request.device == self.source
+        if is_held:
+            self.number = event.request.number
+        context.send(
+            Mounted(event.request.number, "" if is_held else f"{self.directory} is not unmounted yet")
+        )
+
+    def _on_acquire_timeout(self, context: Context, event: object = None) -> None:
+        if context.now >= self.give_up_at:
+            self._refuse(context, f"looking up {self.source} and {self.directory} timed out")
+        else:
+            context.emit(ResolveMount(self.id, self.source, self.directory))
+            context.set_deadline(self, self.give_up_at)
+
+    def _refuse(self, context: Context, problem: str) -> None:
+        self.state, context.is_dirty = ABSENT, True
+        context.send(Mounted(self.number, problem[:TEXT_MAX]))
+
+    def _on_resolved(self, context: Context, event: MountResolved) -> None:
+        if problem := event.problem or _obstacle(self.source, event):
+            self._refuse(context, problem)
+        elif context.now >= context.lease:
+            context.set_deadline(self, context.now + LEASE_POLL_INTERVAL)
+        else:
+            self.directory, self.node, self.node_number = event.directory, event.node, event.number
+            self.is_attempted, self.deadline, context.is_dirty = True, inf, True
+            mounter = Processes(
+                component=self.component, role=Role.MOUNTER, owner=self.id, keeps=True, timeout=self.timeout
+            )
+            spawn(context, mounter, ["mount", *self.options, self.source, self.directory], {"LC_ALL": "C"})
+
+    def _on_mount_finished(self, context: Context, event: Finished) -> None:
+        if event.timed_out:  # the system call may still succeed
+            self.fail(context, f"mounting {self.directory} timed out after {self.timeout:g} s")
+            context.send(Mounted(self.number, self.problem))
+            return
+        if event.status:
+            self.reason = event.output.strip()[:TEXT_MAX] or f"mount exited with status {event.status}"
+        context.emit(LookAtMounts(self.id))
+
+    def _on_seen_after_mount(self, context: Context, event: MountsSeen) -> None:
+        if not self._identify(context, event.table):
+            self._refuse(context, self.reason or f"mount succeeded, but {self.directory} is not mounted")
+            return
+        self.state = HELD
+        context.emit(SetDropIn(self.component, mount_unit(self.directory)))
+        context.send(Mounted(self.number, self.reason))
+
+    def _identify(self, context: Context, table: Sequence[Entry]) -> bool:
+        """Find the mount that mount(8) has made: the lowest one on the directory, which was free before."""
+        assert self.is_attempted
+        entry = next((one for one in table if one.directory == self.directory), None)
+        if entry is None:
+            return False
+        # btrfs and FUSE report a device number of their own, whose major number is 0.
+        if self.node and entry.device != self.node_number and not _is_anonymous_disk(entry):
+            return False
+        self.mount_id, self.device, self.root = entry.identity
+        is_only = not any(one.device == entry.device and one != entry for one in table)
+        self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
+            table, entry.device
+        )
+        if self.is_own and not self.node and entry.source.startswith("/dev/loop"):
+            self.node = entry.source
+        context.is_dirty = True
+        return True
+
+    def _look(self, context: Context, event: object = None) -> None:
+        context.emit(LookAtMounts(self.id))
+
+    def _check(self, context: Context, event: MountsChanged | MountsSeen) -> None:
+        if self.reason or not self.device:
+            return
+        if (entry := find(event.table, self.identity)) is None:
+            self.reason, self.is_lost = f"{self.directory} was unmounted outside cluster control", True
+        else:
+            self.reason = _covered(event.table, entry)
+        if self.reason:
+            context.report_end(self.component, Ended(self.number, UNKNOWN_STATUS, self.reason))
+
+    # Unmounting.
+
+    def _release(self, context: Context, event: Release) -> None:
+        if not self.is_attempted:
+            self.state = ABSENT
+            return
+        evict_at = context.now if event.is_urgent else context.now + event.timeout
+        give_up_at = context.now + event.timeout + (0.0 if event.is_urgent else EVICTION_TIME)
+        if self.state is RELEASING:
+            evict_at, give_up_at = min(evict_at, self.evict_at), min(give_up_at, self.give_up_at)
+        self.state, self.began_at, self.retry_at = RELEASING, context.now, context.now
+        self.evict_at, self.give_up_at = evict_at, max(give_up_at, context.now + RETRY_DELAYS[1])
+        self.reason = ""
+        self._continue(context)
+
+    def _continue(self, context: Context, event: object = None) -> None:
+        if context.now >= self.give_up_at:
+            self.fail(context, self.reason or f"flushing and unmounting {self.directory} timed out")
+            return
+        if context.now >= self.retry_at and self.helpers < HELPERS_MAX:
+            if self.device:
+                context.emit(LookAtMounts(self.id))
+            else:
+                self.helpers += 1
+                context.emit(ResolveMount(self.id, self.source, ""))
+        if context.now >= self.retry_at:  # a helper that hangs must not keep the eviction from beginning
+            self.retry_at = self.evict_at if context.now < self.evict_at else inf
+        context.set_deadline(self, min(self.retry_at, self.give_up_at))
+
+    def _retry(self, context: Context, reason: str) -> None:
+        self.reason = reason[:TEXT_MAX]
+        since = self.began_at if context.now < self.evict_at else self.evict_at
+        delay = min(max((context.now - since) / 2, RETRY_DELAYS[0]), RETRY_DELAYS[1])
+        self.retry_at = min(self.retry_at, context.now + delay)
+        if self.state is RELEASING:
+            context.set_deadline(self, min(self.retry_at, self.give_up_at))
+
+    def _forget(self, context: Context) -> None:
+        self.state, context.is_dirty = ABSENT, True
+
+    def _on_resolved_for_release(self, context: Context, event: MountResolved) -> None:
+        """Identify a mount whose mount(8) was killed or has lost its guard."""
+        self.helpers = max(self.helpers - 1, 0)
+        if event.directory:  # the answer to a lookup from before the release
+            return
+        if not self.device:
+            self.node, self.node_number = event.node or self.node, event.number or self.node_number
+        if self.device or self._identify(context, event.table):
+            self._attempt(context, MountsSeen(self.id, event.table))
+        elif event.is_busy:
+            self._retry(context, f"{self.source} is in use: {event.users or 'by the kernel'}")
+        else:
+            self._forget(context)
+
+    def _attempt(self, context: Context, event: MountsSeen) -> None:
+        if self.state is not RELEASING or not self.device:
+            return
+        entry = find(event.table, self.identity)
+        if entry is None and not self.node:
+            self._forget(context)
+            return
+        if entry is not None:
+            self.is_lost = False
+        is_late = context.now >= self.evict_at
+        unmounts = entry is not None and covering(event.table, entry) is None
+        evicts = is_late and bool(self.node) and self.is_own and not self.is_lost
+        # A lazy unmount would take the mounts inside with it.
+        is_lazy = is_late and not self.node and entry is not None and inner(event.table, entry) is None
+        is_forced = is_late and not self.node and self.is_own
+        self.helpers += 1
+        context.emit(ReleaseMount(self.id, self.identity, evicts, unmounts, is_lazy, is_forced, self.node))
+
+    def _on_released(self, context: Context, event: MountReleased) -> None:
+        self.helpers -= 1
+        assert self.helpers >= 0
+        entry = find(event.table, self.identity)
+        if entry is None and not event.is_busy:
+            self._forget(context)
+        elif entry is not None and (covered := _covered(event.table, entry)):
+            self._retry(context, covered)
+        elif entry is not None and (child := inner(event.table, entry)) is not None:
+            self._retry(context, f"{child.directory} is mounted in {self.directory}")
+        elif event.users:
+            self._retry(context, f"{self.directory} is used by {event.users}")
+        elif entry is None:
+            other = next((one.directory for one in event.table if one.device == self.device), "")
+            where = f"is also mounted on {other}" if other else "is still in use by the kernel"
+            self._retry(context, event.problem or f"{self.source} {where}")
+        else:
+            self._retry(context, f"{self.directory} cannot be unmounted: {event.problem or 'it is busy'}")
+
+    def _on_changed_while_releasing(self, context: Context, event: MountsChanged) -> None:
+        """Release a detached file system even if its helper hangs on the server."""
+        if self.device and not self.node and find(event.table, self.identity) is None:
+            self._forget(context)
+
+    def _abort(self, context: Context, event: Hung) -> None:
+        """Free processes that wait for a hung server. Not even SIGKILL ends such a wait for FUSE."""
+        if self.is_own and not self.node:
+            context.emit(AbortMount(self.id, self.identity))
+
+    _ENDING: ClassVar[Row] = {
+        Acquire: _acquire_again, Release: _release, MountResolved: _on_resolved_for_release,
+        MountsSeen: _attempt, MountReleased: _on_released, MountsChanged: _on_changed_while_releasing,
+        Hung: _abort, Finished: ignore,
+    }  # fmt: skip
+    TABLE: ClassVar[Table] = {
+        ABSENT: {Acquire: _acquire},
+        ACQUIRING: {
+            Acquire: _acquire_again, Timeout: _on_acquire_timeout, MountResolved: _on_resolved,
+            Finished: _on_mount_finished, MountsSeen: _on_seen_after_mount, Release: _release,
+            MountsChanged: ignore, Hung: ignore,
+        },
+        HELD: {
+            Acquire: _acquire_again, MountsChanged: _check, MountsSeen: _check, Upgraded: _look, Hung: _abort,
+            Release: _release,
+        },
+        RELEASING: {**_ENDING, Timeout: _continue},
+        STUCK: _ENDING,
+    }  # fmt: skip
+
+
+def _is_anonymous_disk(entry: Entry) -> bool:
+    return entry.device.startswith("0:") and entry.source.startswith("/dev/")
+
+
+def _covered(table: Sequence[Entry], entry: Entry) -> str:
+    other = covering(table, entry)
+    if other is None:
+        return ""
+    return f"{entry.directory} is covered by a mount of {other.source} on {other.directory}: unmount that"
+
+
+def _obstacle(source: str, seen: MountResolved) -> str:
+    """Return the reason why a device must not be mounted on a directory, or ""."""
+    for entry in reversed(seen.table):
+        if entry.directory == seen.directory:
+            return f"{seen.directory} is already mounted from {entry.source}: unmount it{FSTAB_HINT}"
+    for entry in seen.table:
+        if entry.device == seen.number:
+            return f"{source} is already mounted on {entry.directory}: unmount it{FSTAB_HINT}"
+    return f"{source} is in use: {seen.users or 'by the kernel'}" if seen.is_busy else ""

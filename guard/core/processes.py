@@ -1,0 +1,261 @@
+"""A started program with all its descendants. It is released when none of them is left."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from math import inf
+from typing import ClassVar, Final
+
+from aisexec_guard.core.effects import (
+    AS_GUARD,
+    Freeze,
+    Identity,
+    Kill,
+    LookAtProcesses,
+    Spawn,
+    Terminate,
+    Thaw,
+)
+from aisexec_guard.core.events import Emptied, Executed, Exited, ProcessesSeen
+from aisexec_guard.core.resource import (
+    ABSENT,
+    ACQUIRING,
+    FROZEN,
+    HELD,
+    RELEASING,
+    STUCK,
+    Acquire,
+    Context,
+    Finished,
+    Hung,
+    Rank,
+    Release,
+    Resource,
+    Resume,
+    Row,
+    Suspend,
+    Table,
+    Timeout,
+    Upgraded,
+    ignore,
+)
+from aisexec_guard.protocol import HUNG_BEFORE_EXEC, TEXT_MAX, Ended, Ran, Started
+
+NOT_EXECUTED: Final = 127
+"""The exit status of a command that could not be executed, as in a shell."""
+KILLED: Final = -9
+HUNG_TIMEOUT: Final = 5.0
+"""Seconds after SIGKILL at which the surviving processes count as hung on a file system."""
+STUCK_TIMEOUT: Final = 10.0
+"""Seconds after SIGKILL at which the surviving processes are reported as stuck."""
+RELOAD_TIMEOUT: Final = 5.0
+"""The seconds for which a systemctl command may wait for systemd to read the drop-ins."""
+
+
+class Role(StrEnum):
+    SERVICE = "service"
+    """The process of a Start request."""
+    ACTION = "action"
+    """A command that starts or promotes something. What it leaves running joins the component."""
+    CHECK = "check"
+    """Any other command of a Run request."""
+    MOUNTER = "mounter"
+    """mount(8), and then the server that it may leave running."""
+    TOOL = "tool"
+    """A command that stops or examines another resource. It is no part of the component's stop."""
+
+
+@dataclass(slots=True, eq=False)
+class Processes(Resource):
+    role: str = Role.CHECK
+    program: str = ""
+    number: int = 0
+    """The request that the reports answer, or 0 if nothing more is reported."""
+    owner: int = 0
+    """The resource that gets Finished, or 0."""
+    is_leased: bool = True
+    keeps: bool = False
+    """True if what a successful command leaves running is not killed."""
+    timeout: float = inf
+    began_at: float = 0.0
+    is_executed: bool = False
+    is_running: bool = True
+    """True until the main process has exited."""
+    is_inherited: bool = False
+    """True if an earlier executive has requested the command."""
+    exec_problem: str = ""
+    killed_at: float = inf
+
+    @property
+    def is_changing(self) -> bool:
+        """True while the command may still start something."""
+        return self.role in (Role.ACTION, Role.MOUNTER) and self.is_running
+
+    @property
+    def rank(self) -> Rank:
+        return Rank.FIRST if self.is_changing else Rank.LAST if self.role == Role.MOUNTER else Rank.PROCESSES
+
+    @property
+    def ends_at_once(self) -> bool:
+        return self.rank is not Rank.LAST
+
+    def mute(self) -> None:
+        """Report nothing more about the processes."""
+        self.number = self.owner = 0
+
+    def _spawn(self, context: Context, event: Acquire) -> None:
+        self.state, self.began_at = ACQUIRING, context.now
+        context.emit(event.request)
+        delay = RELOAD_TIMEOUT if self.program == "systemctl" else 0.0
+        context.set_deadline(self, context.now + self.timeout + delay)
+
+    def _on_executed(self, context: Context, event: Executed) -> None:
+        self.is_executed, self.exec_problem = True, event.problem[:TEXT_MAX]
+        if self.state in (ACQUIRING, FROZEN):
+            context.set_deadline(self, inf if self.role == Role.SERVICE else context.now + self.timeout)
+        if self.state is ACQUIRING:
+            self.state = HELD
+        if self.role == Role.SERVICE and self.number:
+            context.send(Started(self.number, self.exec_problem))
+            if event.problem:
+                self.mute()
+
+    def _on_exited(self, context: Context, event: Exited) -> None:
+        assert self.is_running
+        self.is_running = False
+        if self.state not in (RELEASING, STUCK):
+            context.set_deadline(self, inf)
+        if self.role == Role.SERVICE:
+            if self.number:
+                context.report_end(self.component, Ended(self.number, event.status, event.output))
+            return
+        self._answer(context, event.status, self.exec_problem or event.output, timed_out=False)
+        if event.status or not self.keeps:
+            self._kill(context)
+
+    def _answer(self, context: Context, status: int, output: str, *, timed_out: bool) -> None:
+        if self.number:
+            context.send(Ran(self.number, status, timed_out, output))
+        if self.owner:
+            context.events.append(Finished(self.owner, self.id, status, timed_out, output))
+        self.mute()
+
+    def _on_emptied(self, context: Context, event: Emptied) -> None:
+        self.state = ABSENT
+
+    def _on_timeout(self, context: Context, event: Timeout) -> None:
+        if self.is_leased and (self.state is FROZEN or context.resumed_at > self.began_at):
+            self.began_at = context.now  # the command has not had its time
+            context.set_deadline(self, context.now + self.timeout)
+        else:
+            context.emit(LookAtProcesses(self.id))  # it may have finished while the guard did not run
+
+    def _on_seen_at_timeout(self, context: Context, event: ProcessesSeen) -> None:
+        if not self.is_running or self.deadline < inf or (self.role == Role.SERVICE and self.is_executed):
+            return
+        if self.role != Role.SERVICE:
+            self._answer(
+                context, KILLED, event.output if self.is_executed else HUNG_BEFORE_EXEC, timed_out=True
+            )
+        elif self.number:
+            context.send(Started(self.number, f"{self.program} timed out: {HUNG_BEFORE_EXEC}"))
+        self.mute()
+        self._kill(context)
+
+    def _freeze(self, context: Context, event: Suspend) -> None:
+        self.state = FROZEN
+        context.emit(Freeze(self.id))
+
+    def _thaw(self, context: Context, event: Resume) -> None:
+        self.state = HELD if self.is_executed else ACQUIRING
+        context.emit(Thaw(self.id))
+
+    def _release(self, context: Context, event: Release) -> None:
+        self.mute()
+        if event.is_urgent or event.timeout <= 0 or self.rank is not Rank.PROCESSES:
+            self._kill(context)
+        elif self.state is not RELEASING:
+            self.state = RELEASING
+            context.set_deadline(self, context.now + event.timeout)
+            if not event.is_asked:
+                context.emit(Terminate(self.id))
+        elif self.killed_at == inf:
+            context.set_deadline(self, min(self.deadline, context.now + event.timeout))
+
+    def _kill(self, context: Context, event: object = None) -> None:
+        if self.state is not RELEASING or self.killed_at == inf:
+            self.state, self.killed_at = RELEASING, context.now
+            context.set_deadline(self, context.now + HUNG_TIMEOUT)
+            context.emit(Kill(self.id))
+
+    def _on_release_timeout(self, context: Context, event: Timeout) -> None:
+        if self.killed_at == inf:
+            self._kill(context)
+        elif context.now < self.killed_at + STUCK_TIMEOUT:
+            context.events.append(Hung(self.component))
+            context.set_deadline(self, self.killed_at + STUCK_TIMEOUT)
+        else:
+            context.emit(LookAtProcesses(self.id))
+
+    def _on_seen_after_kill(self, context: Context, event: ProcessesSeen) -> None:
+        if context.now >= self.killed_at + STUCK_TIMEOUT:
+            self.fail(context, f"processes are stuck in the kernel after SIGKILL: {event.names}")
+
+    _ALWAYS: ClassVar[Row] = {Executed: _on_executed, Exited: _on_exited, Emptied: _on_emptied}
+    _ALIVE: ClassVar[Row] = {**_ALWAYS, Timeout: _on_timeout, ProcessesSeen: _on_seen_at_timeout}
+    # SIGTERM comes with SIGCONT, so processes that must not act are killed instead.
+    TABLE: ClassVar[Table] = {
+        ABSENT: {Acquire: _spawn},
+        ACQUIRING: {**_ALIVE, Release: _release, Suspend: _freeze,},
+        HELD: {**_ALIVE, Release: _release, Suspend: _freeze, Upgraded: ignore},
+        FROZEN: {**_ALIVE, Release: _kill, Resume: _thaw},
+        RELEASING: {
+            **_ALWAYS, Timeout: _on_release_timeout, ProcessesSeen: _on_seen_after_kill, Release: _release,
+            Suspend: _kill,
+        },
+        STUCK: {**_ALWAYS, ProcessesSeen: ignore, Release: _kill, Suspend: ignore,},
+    }  # fmt: skip
+
+
+def spawn(
+    context: Context,
+    processes: Processes,
+    argv: Sequence[str],
+    env: Mapping[str, str],
+    identity: Identity = AS_GUARD,
+) -> int:
+    """Start a program as the resource `processes`, and return the resource's id."""
+    context.add(processes).program = "".join(argv[:1])
+    # A component's name ends in that of its service. The output of a command goes in the reply instead.
+    log = processes.component.rpartition("=")[2] if processes.role == Role.SERVICE else ""
+    context.deliver(processes, Acquire(Spawn(processes.id, processes.component, argv, env, identity, log)))
+    return processes.id
+
+
+def run_tool(
+    context: Context, owner: Resource, argv: Sequence[str], env: Mapping[str, str], timeout: float
+) -> int:
+    """Run a command for a resource, which gets Finished. Return the command's id."""
+    tool = Processes(
+        component=owner.component,
+        role=Role.TOOL,
+        owner=owner.id,
+        is_leased=False,
+        keeps=True,
+        timeout=timeout,
+    )
+    return spawn(context, tool, argv, env)
+
+
+def is_changing(context: Context, component: str) -> bool:
+    """Return True while a command may still start something for a component."""
+    return any(
+        isinstance(one, Processes) and one.is_changing for one in context.components.get(component, ())
+    )
+
+
+def describe_failure(argv: Sequence[str], event: Finished) -> str:
+    how = "timed out" if event.timed_out else f"failed with status {event.status}"
+    return f"{' '.join(argv)} {how}: {event.output}"

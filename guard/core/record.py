@@ -1,0 +1,134 @@
+"""Converts resources and stop plans to and from the JSON value of the record file.
+
+A guard of any later release must be able to read the record. Members are therefore never renamed, and a
+reader skips those that it does not know.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import fields
+from typing import Any, Final
+
+from aisexec_guard.core.addresses import Address
+from aisexec_guard.core.commands import StopCommand
+from aisexec_guard.core.effects import UNKNOWN_DEVICE
+from aisexec_guard.core.mounts import FileSystem
+from aisexec_guard.core.processes import Processes
+from aisexec_guard.core.resource import HELD, Resource
+from aisexec_guard.core.unit_names import unit_stopped_by
+from aisexec_guard.core.units import Unit
+from aisexec_guard.protocol import StopPlan
+
+Json = dict[str, Any]
+
+KINDS: Final[dict[str, type[Resource]]] = {
+    "processes": Processes, "command": StopCommand, "unit": Unit, "address": Address, "mount": FileSystem,
+}  # fmt: skip
+_NAMES: Final = {kind: name for name, kind in KINDS.items()}
+
+AFTER_CRASH: Final = {
+    "command": ("component", "argv", "env", "is_last"),
+    "unit": ("component", "name", "cgroup", "has_processes"),
+    "address": ("component", "address", "interface"),
+    "mount": (
+        "component", "source", "directory", "is_attempted", "node", "node_number", "mount_id", "device",
+        "root", "is_own",
+    ),
+}  # fmt: skip
+"""The members that a guard needs to release what its crashed predecessor held."""
+
+
+def for_crash(resources: Iterable[Resource]) -> list[Json]:
+    named = ((_NAMES[type(one)], one) for one in resources if not isinstance(one, Processes))
+    return [{"kind": kind, **{name: getattr(one, name) for name in AFTER_CRASH[kind]}} for kind, one in named]
+
+
+def for_upgrade(resources: Iterable[Resource]) -> list[Json]:
+    return [
+        {"kind": _NAMES[type(one)], **{each.name: getattr(one, each.name) for each in fields(one)}}
+        for one in resources
+    ]
+
+
+def resource_from(members: object) -> Resource | None:
+    """Return a held resource, or None if the entry is malformed."""
+    if not isinstance(members, dict) or not isinstance(kind := members.get("kind"), str) or kind not in KINDS:
+        return None
+    resource = KINDS[kind]()
+    for name in {each.name for each in fields(resource)} & members.keys() - {"state"}:
+        if not _is_like(members[name], getattr(resource, name)):
+            return None
+        setattr(resource, name, members[name])
+    resource.state = HELD
+    return None if isinstance(resource, StopCommand) and not resource.argv else resource
+
+
+def resources_after_crash(record: Json) -> Iterator[Resource]:
+    """Yield the resources of a record. Malformed entries are skipped, and the others still released."""
+    for members in (*member(record, "resources", list), *_before_release_1_6(record)):
+        resource = resource_from(members)
+        if isinstance(resource, FileSystem):
+            resource.is_lost = True
+        if resource is not None and not isinstance(resource, Processes):
+            resource.id = 0
+            yield resource
+
+
+def plans_from(record: Json) -> dict[str, StopPlan]:
+    example = StopPlan("", "", 0, [], 0.0)
+    entries = (
+        one for one in member(record, "plans", list) if isinstance(one, list) and len(one) >= len(example)
+    )
+    plans = (StopPlan(*one[: len(example)]) for one in entries if all(map(_is_like, one, example)))
+    return {plan.component: plan for plan in plans}
+
+
+def member(record: Json, name: str, kind: type) -> Any:
+    """Return a member, or an empty value if it is missing or of another type."""
+    return value if isinstance(value := record.get(name), kind) else kind()
+
+
+def _before_release_1_6(record: Json) -> Iterator[Json]:
+    # That record names no component for an address or a mount, and its stop order spans all services.
+    for component, ending in member(record, "endings", dict).items():
+        match ending:
+            case [[*_, str()] as argv, _] if unit := unit_stopped_by(argv):
+                yield {"kind": "unit", "component": component, "name": unit}
+            case [argv, env]:
+                is_last = component in member(record, "last", list)
+                yield {
+                    "kind": "command",
+                    "component": component,
+                    "argv": argv,
+                    "env": env,
+                    "is_last": is_last,
+                }
+    for address in member(record, "addresses", list):
+        yield {"kind": "address", "component": address, "address": address, "interface": UNKNOWN_DEVICE}
+    for mount in member(record, "mounts", list):
+        match mount:
+            case [directory, source]:
+                where = {"component": directory, "directory": directory, "source": source}
+                yield {"kind": "mount", "is_attempted": True, **where}
+
+
+def plans_before_release_1_6(record: Json, resources: Iterable[Resource], timeout: float) -> list[StopPlan]:
+    """Return the order of an older guard: all commands, then all unmounts, then the commands marked last."""
+    plans = []
+    for one in resources if "resources" not in record else ():
+        position = (
+            1 if isinstance(one, FileSystem) else 0 if isinstance(one, StopCommand) and one.is_last else 2
+        )
+        plans.append(StopPlan(one.component, "", position, [], timeout))
+    return plans
+
+
+def _is_like(value: object, example: object) -> bool:
+    if isinstance(example, list | dict):
+        strings = value.values() if isinstance(value, dict) else value
+        return isinstance(value, type(example)) and all(isinstance(one, str) for one in strings)  # type: ignore[attr-defined]
+    return isinstance(
+        value,
+        str if isinstance(example, str) else (int, float) if isinstance(example, float) else type(example),
+    )

@@ -1,0 +1,243 @@
+"""Executes the executive's requests in order, and remembers what a restarted executive must be told."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from math import inf
+from typing import Any, Final
+
+from aisexec_guard.core import units
+from aisexec_guard.core.addresses import Address
+from aisexec_guard.core.commands import StopCommand
+from aisexec_guard.core.effects import AnnounceAddresses, Identity, Observe, SetDropIn
+from aisexec_guard.core.mounts import FileSystem
+from aisexec_guard.core.processes import KILLED, Processes, Role, spawn
+from aisexec_guard.core.resource import ACQUIRING, Acquire, Context, Resource
+from aisexec_guard.core.stops import StopRequest, Stops
+from aisexec_guard.core.unit_names import parse_command, unit_stopped_by
+from aisexec_guard.protocol import (
+    VERSION,
+    AddAddress,
+    AllHeld,
+    Announce,
+    Held,
+    Keep,
+    Mount,
+    Ran,
+    RemoveAddress,
+    Report,
+    Request,
+    Run,
+    Start,
+    StartTimeout,
+    Stop,
+    StopPlan,
+    Unmount,
+    Unwatch,
+    Watch,
+    WatchLink,
+    WatchUnit,
+)
+
+REQUESTS_MAX: Final = 65536
+"""The guard stops everything if more than this many requests are waiting."""
+
+Acquisition = Run | Start | AddAddress | Mount
+WatchRequest = Watch | WatchUnit | WatchLink
+
+
+class Requests:
+    """The requests that wait, and what the executed ones have left to remember."""
+
+    def __init__(self, context: Context, stops: Stops) -> None:
+        self._context = context
+        self._stops = stops
+        self.queue: deque[Request] = deque()
+        self._deferred: dict[str, list[Acquisition]] = {}
+        """The requests that wait for their own component. They delay no other request."""
+        self._start_timeout = 0.0
+        self._start_timeouts: dict[int, float] = {}
+        self._prepared: set[int] = set()
+        """The deferred requests whose unit has been looked up."""
+        self.keys: dict[str, str] = {}
+        """The Keep key of each component that may run on without an executive."""
+        self.numbers: dict[str, int] = {}
+        """The request number that an Ended report for each component carries."""
+        self.watches: dict[int, WatchRequest] = {}
+        self._handlers: dict[type, Callable[[Any], object]] = {
+            **dict.fromkeys((Run, Start, AddAddress, Mount), self._acquire),
+            **dict.fromkeys((Stop, RemoveAddress, Unmount), self._stop),
+            **dict.fromkeys((Watch, WatchUnit, WatchLink, Unwatch), self.watch),
+            StartTimeout: self._set_start_timeout,
+            StopPlan: self._set_plan,
+            Keep: self._keep,
+            Announce: lambda request: context.emit(AnnounceAddresses()),
+        }
+
+    def __len__(self) -> int:
+        return len(self.queue) + sum(map(len, self._deferred.values()))
+
+    @property
+    def is_idle(self) -> bool:
+        return not len(self) and not self._start_timeout
+
+    def execute(self, request: Request) -> None:
+        self._handlers[type(request)](request)
+
+    def clear(self) -> list[Request]:
+        """Drop all waiting requests, and return them."""
+        waiting = [*(one for some in self._deferred.values() for one in some), *self.queue]
+        self.queue, self._deferred, self._start_timeouts, self._start_timeout = deque(), {}, {}, 0.0
+        self._prepared.clear()
+        return waiting
+
+    def resume(self) -> None:
+        """Queue the deferred requests that may be executed by now."""
+        for component in [one for one in self._deferred if not self._must_wait(one)]:
+            self.queue.extendleft(reversed(self._deferred.pop(component)))
+
+    def _must_wait(self, component: str) -> bool:
+        """Return True during a stop, a unit's lookup, or an action that an earlier executive has requested.
+
+        The present executive does not know of such an action, and would take the result of a probe for final.
+        """
+        for one in self._context.components.get(component, ()):
+            if isinstance(one, Processes) and one.is_inherited and one.is_changing:
+                return True
+            if isinstance(one, units.Unit) and one.state is ACQUIRING:
+                return True
+        return component in self._stops
+
+    def _acquire(self, request: Acquisition) -> None:
+        context, component = self._context, request.component
+        if isinstance(request, Start) and request.number not in self._start_timeouts:
+            self._start_timeouts[request.number], self._start_timeout = self._start_timeout, 0.0
+        if (
+            component not in self._deferred
+            and not self._must_wait(component)
+            and isinstance(request, Run | Start)
+        ):
+            self._record_ending(request)
+        if component in self._deferred or self._must_wait(component):
+            self._deferred.setdefault(component, []).append(request)
+            return
+        if not isinstance(request, Run):
+            self.numbers[component] = request.number
+            context.ended.pop(component, None)
+        if isinstance(request, Run):
+            self._run(request)
+        elif isinstance(request, Start):
+            timeout = self._start_timeouts.pop(request.number) or inf
+            service = Processes(
+                component=component, role=Role.SERVICE, number=request.number, timeout=timeout
+            )
+            spawn(context, service, request.argv, request.env, Identity(*request[-3:]))
+        else:
+            self._give(Address if isinstance(request, AddAddress) else FileSystem, request)
+
+    def _give(self, kind: type[Resource], request: Acquisition) -> None:
+        context = self._context
+        resource = context.find(request.component, kind) or context.add(kind(component=request.component))
+        context.deliver(resource, Acquire(request))
+
+    def _record_ending(self, request: Run | Start) -> None:
+        """Acquire what the request's cleanup command releases, before the request can start it."""
+        context = self._context
+        if not (name := unit_stopped_by(request.ending)):
+            if request.ending:
+                self._give(StopCommand, request)
+        elif request.number in self._prepared:
+            self._prepared.remove(request.number)
+        else:
+            known = (
+                one for one in context.components.get(request.component, ()) if isinstance(one, units.Unit)
+            )
+            unit = next((one for one in known if one.name == name), None)
+            if unit is None or (isinstance(request, Run) and request.keeps):
+                self._prepared.add(request.number)
+                unit = unit or context.add(units.Unit(component=request.component, name=name))
+                context.deliver(unit, Acquire(request))
+
+    def _run(self, request: Run) -> None:
+        context, component = self._context, request.component
+        command = None if request.user else parse_command(request.argv)
+        if command is not None and command.verb != "is-active":
+            context.emit(SetDropIn(component, command.unit if command.verb == "start" else ""))
+        role = Role.ACTION if request.keeps and request.leased else Role.CHECK
+        unit = context.find(component, units.Unit) if role is Role.ACTION else None
+        if unit is not None and unit.is_unanswered:
+            context.send(Ran(request.number, KILLED, True, "systemd does not answer"))
+            return
+        processes = Processes(
+            component=component,
+            role=role,
+            number=request.number,
+            owner=0 if unit is None else unit.id,
+            is_leased=request.leased,
+            keeps=request.keeps,
+            timeout=request.timeout,
+        )
+        identity = Identity(request.user, request.directory, request.limits, request.input)
+        spawn(context, processes, request.argv, request.env, identity)
+
+    def _stop(self, request: StopRequest) -> None:
+        self.keys.pop(request.component, None)
+        for dropped in self._deferred.pop(request.component, ()):
+            self._start_timeouts.pop(dropped.number, None)
+            self._prepared.discard(dropped.number)
+        self._stops.request(request)
+
+    def on_stopped(self, component: str) -> None:
+        """Forget a component if its stop has released everything."""
+        if not self._stops.resources(component):
+            self.numbers.pop(component, None)
+            self._context.ended.pop(component, None)
+
+    def _set_start_timeout(self, request: StartTimeout) -> None:
+        self._start_timeout = request.seconds
+
+    def _set_plan(self, plan: StopPlan) -> None:
+        self._stops.reports_busy = True
+        if self._stops.plans.get(plan.component) != plan:
+            self._stops.plans[plan.component] = plan
+            self._context.is_dirty |= plan.component in self._context.components
+
+    def _keep(self, request: Keep) -> None:
+        if request.key:
+            self.keys[request.component] = request.key
+        else:
+            self.keys.pop(request.component, None)
+
+    def watch(self, request: WatchRequest | Unwatch) -> None:
+        if isinstance(request, Unwatch):
+            self.watches.pop(request.number, None)
+        else:
+            self.watches[request.number] = request
+        self._context.emit(Observe(request))
+
+    def stop_watching(self) -> None:
+        for number in list(self.watches):
+            self.watch(Unwatch(number))
+
+    @property
+    def components(self) -> list[str]:
+        """The components that are kept or have resources."""
+        return [*{**self.keys, **{one: "" for one in self._context.components if self._stops.resources(one)}}]
+
+    def inventory(self) -> Iterator[Report]:
+        """Yield the reports that tell a restarted executive what the guard holds."""
+        for component in sorted(self.components):
+            yield Held(component, self.keys.get(component, ""), self.numbers.get(component, 0))
+        yield AllHeld(VERSION)
+        yield from (report for component, report in self._context.ended.items() if component in self.keys)
+
+
+def needs_lease(request: Request) -> bool:
+    """Return True if the request starts something that must not run twice in the cluster."""
+    return isinstance(request, Start | AddAddress | Mount) or (isinstance(request, Run) and request.leased)
+
+
+def is_harmless(request: Request) -> bool:
+    """Return True for a command that starts nothing, such as a fence agent."""
+    return isinstance(request, Run) and not (request.leased or request.keeps or request.ending)

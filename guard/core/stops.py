@@ -1,0 +1,254 @@
+"""The stops of components: which resource is released when, and when a stop has succeeded or failed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from aisexec_guard.core.commands import StopCommand
+from aisexec_guard.core.effects import SetDropIn
+from aisexec_guard.core.mounts import FileSystem
+from aisexec_guard.core.processes import Processes, Role
+from aisexec_guard.core.resource import STUCK, Context, Hung, Rank, Release, Resource
+from aisexec_guard.protocol import (
+    TEXT_MAX,
+    Addressed,
+    Busy,
+    Mounted,
+    RemoveAddress,
+    Stop,
+    Stopped,
+    StopPlan,
+    Unmount,
+)
+
+DEFAULT_TIMEOUT: Final = 10.0
+"""The stop timeout in seconds of a component for which the executive has given none."""
+RETRY_DELAY: Final = 5.0
+"""Seconds between attempts to release a stuck resource while the guard stops everything."""
+
+StopRequest = Stop | RemoveAddress | Unmount
+_REPLIES: Final = {Stop: Stopped, RemoveAddress: Addressed, Unmount: Mounted}
+
+
+@dataclass(slots=True)
+class _Stop:
+    """The stop of one component."""
+
+    timeout: float = 0.0
+    until: float = 0.0
+    is_asked: bool = False
+    is_urgent: bool = False
+    """True if the guard stops everything. Such a stop lasts until it succeeds."""
+    requests: list[StopRequest] = field(default_factory=list)
+    begun: dict[int, int] = field(default_factory=dict)
+    """The resources that this stop has tried to release, each with `Stops._releases` at the last attempt."""
+    busy: str = ""
+    """The reason in the last Busy report."""
+
+
+class Stops:
+    """The stops in progress. A component gets no new resource while it is being stopped."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.plans: dict[str, StopPlan] = {}
+        self.reports_busy = False
+        self._stops: dict[str, _Stop] = {}
+        self._releases = 0
+        """Counts the resources that stops have released."""
+        self._positions: dict[str, int] = {}
+        """The highest position in each service that others must still wait for."""
+        self._awaiting: set[str] = set()
+        """The services that must wait for another, which runs after them."""
+        self.retry_at = inf
+        self.leftovers = Resource()
+        """The processes of a crashed guard. An action among them could undo any stop."""
+
+    def __contains__(self, component: str) -> bool:
+        return component in self._stops
+
+    def __bool__(self) -> bool:
+        return bool(self._stops)
+
+    def resources(self, component: str) -> list[Resource]:
+        """Return the resources that a stop of the component must release."""
+        resources = self._context.components.get(component, ())
+        return [one for one in resources if not (isinstance(one, Processes) and one.role == Role.TOOL)]
+
+    def plan(self, component: str) -> StopPlan:
+        """Return the component's plan. Without one, a service's commands precede its unmounts."""
+        if component in self.plans:
+            return self.plans[component]
+        command = self._context.find(component, StopCommand)
+        position = 1 if command is None else 0 if command.is_last else 2
+        return StopPlan(component, component.rpartition("=")[2], position, [], DEFAULT_TIMEOUT)
+
+    def request(self, request: StopRequest) -> None:
+        """Stop a component for the executive, or join the stop that is in progress."""
+        stop = self._begin(request.component)
+        stop.requests.append(request)
+        stop.timeout = DEFAULT_TIMEOUT if isinstance(request, RemoveAddress) else request.timeout
+        stop.until, stop.is_asked = (
+            self._context.now + stop.timeout,
+            isinstance(request, Stop) and request.asked,
+        )
+        self._context.emit(SetDropIn(request.component, ""))
+
+    def stop_urgently(self, components: list[str]) -> None:
+        """Stop components because the guard stops everything. Whatever can end at once does so first."""
+        stops = {one: self._begin(one) for one in components if not self._is_urgent(one)}
+        for component, stop in stops.items():
+            stop.is_urgent, stop.timeout = True, self.plan(component).timeout or DEFAULT_TIMEOUT
+        at_once = [one for component in stops for one in self.resources(component) if one.ends_at_once]
+        for resource in sorted(at_once, key=lambda one: one.rank):
+            self._release(stops[resource.component], resource)
+
+    def _is_urgent(self, component: str) -> bool:
+        return component in self._stops and self._stops[component].is_urgent
+
+    def _begin(self, component: str) -> _Stop:
+        stop = self._stops.setdefault(component, _Stop())
+        stop.begun.clear()
+        for resource in self.resources(component):
+            resource.problem = ""
+            if isinstance(resource, Processes):
+                resource.mute()
+        return stop
+
+    def on_hung(self, event: Hung) -> None:
+        """Let the file systems of a service free the processes that hold up its stop."""
+        if event.component in self._stops:
+            service = self.plan(event.component).service
+            for one in list(self._context.resources.values()):
+                if isinstance(one, FileSystem) and self.plan(one.component).service == service:
+                    self._context.deliver(one, event)
+
+    def retry(self) -> None:
+        """Try again to release the stuck resources."""
+        self._releases += 1
+        self.retry_at = inf
+
+    def advance(self) -> list[str]:
+        """Release each resource whose turn has come. Return the components whose stop has ended."""
+        finished: list[str] = []
+        before = None
+        while self._stops and before != (progress := (self._releases, self._context.failures)):
+            before = progress
+            self._find_turns()
+            for component, stop in list(self._stops.items()):
+                if self._advance(component, stop):
+                    del self._stops[component]
+                    finished.append(component)
+        return finished
+
+    def _find_turns(self) -> None:
+        """Note the steps that take time to stop, and have neither stopped nor failed to."""
+        self._positions, self._awaiting = {}, set()
+        for component in self._stops:
+            resources = self.resources(component)
+            takes_time = any(one.rank is Rank.MAIN and not one.ends_at_once for one in resources)
+            if takes_time and not any(one.problem for one in resources if one.rank <= Rank.MAIN):
+                plan = self.plan(component)
+                self._positions[plan.service] = max(plan.position, self._positions.get(plan.service, 0))
+                self._awaiting.update(plan.after)
+
+    def _advance(self, component: str, stop: _Stop) -> bool:
+        context = self._context
+        for resource in self.resources(component):
+            # A failure may be due to another resource, such as a process that has not died yet.
+            is_due = resource.id not in stop.begun or (
+                stop.is_urgent and resource.state is STUCK and stop.begun[resource.id] != self._releases
+            )
+            if is_due and self._may_release(stop, resource):
+                self._release(stop, resource)
+        for number in [number for number in stop.begun if number not in context.resources]:
+            del stop.begun[number]
+            self._releases += 1
+        resources = self.resources(component)
+        problem = self._failure(stop, resources)
+        if resources and not problem:
+            self._report_busy(stop, resources)
+            return False
+        for request in stop.requests:
+            if request.number:
+                context.send(_REPLIES[type(request)](request.number, problem))  # type: ignore[arg-type]
+        stop.requests.clear()
+        if problem and stop.is_urgent:
+            self.retry_at = min(self.retry_at, context.now + RETRY_DELAY)
+        return not (problem and stop.is_urgent)
+
+    def _release(self, stop: _Stop, resource: Resource) -> None:
+        stop.begun[resource.id] = self._releases
+        timeout = stop.until - self._context.now if isinstance(resource, Processes) else stop.timeout
+        self._context.deliver(resource, Release(timeout, stop.is_urgent, stop.is_asked))
+
+    def _may_release(self, stop: _Stop, resource: Resource) -> bool:
+        if stop.is_urgent and resource.ends_at_once:
+            return True
+        for other in self.resources(resource.component):
+            if other.rank < resource.rank and not self._is_out_of_the_way(other, resource):
+                return False
+        return not stop.is_urgent or self._has_turn(resource.component)
+
+    def _is_out_of_the_way(self, earlier: Resource, resource: Resource) -> bool:
+        """Return True if a component's processes may be stopped although an earlier release has failed."""
+        if resource.rank is not Rank.PROCESSES:
+            return resource.rank is Rank.LAST and earlier.rank is Rank.PROCESSES
+        resources = self.resources(resource.component)
+        return any(one.problem and one.rank <= earlier.rank for one in resources)
+
+    def _has_turn(self, component: str) -> bool:
+        """Return True unless a later step of the service, or of one that runs after it, is still stopping."""
+        if self.leftovers.id in self._context.resources and not self.leftovers.problem:
+            return False
+        plan = self.plan(component)
+        return plan.position >= self._positions.get(plan.service, 0) and plan.service not in self._awaiting
+
+    def _failure(self, stop: _Stop, resources: list[Resource]) -> str:
+        """Return the problems of a stop that can do no more, or "" if it may still succeed."""
+        for one in resources:
+            if not one.problem and (one.id in stop.begun or self._is_waiting(one, resources)):
+                return ""
+        return "; ".join(one.problem for one in resources if one.problem)[:TEXT_MAX]
+
+    def _is_waiting(self, resource: Resource, resources: list[Resource]) -> bool:
+        """Return True if a resource that has not had its turn will get one."""
+        return not any(one.problem and one.rank < resource.rank for one in resources)
+
+    def _report_busy(self, stop: _Stop, resources: list[Resource]) -> None:
+        reason = next(
+            (one.reason for one in resources if isinstance(one, FileSystem) and one.id in stop.begun), ""
+        )
+        if reason and reason != stop.busy:
+            stop.busy = reason
+            if stop.is_urgent:
+                self._context.log(f"{reason}; the guard keeps trying to unmount it")
+            for request in stop.requests if self.reports_busy else ():
+                if request.number:
+                    self._context.send(Busy(request.number, reason))
+
+    def forget_requests(self) -> None:
+        """Answer none of the present requests, because their executive has gone."""
+        self.reports_busy = False
+        for stop in self._stops.values():
+            stop.requests.clear()
+
+    @property
+    def problem(self) -> str:
+        """The problems of the remaining stops if every one of them has failed, and otherwise ""."""
+        problems = {name: self._failure(stop, self.resources(name)) for name, stop in self._stops.items()}
+        if not all(problems.values()):
+            return ""
+        return "; ".join(f"{name} cannot be stopped: {one}" for name, one in problems.items())[:TEXT_MAX]
+
+    @property
+    def is_trying(self) -> bool:
+        """True while a release is in progress."""
+        stops = self._stops.items()
+        return any(
+            one.id in stop.begun and one.state is not STUCK
+            for name, stop in stops
+            for one in self.resources(name)
+        )

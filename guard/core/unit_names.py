@@ -1,0 +1,63 @@
+"""The names that systemd gives units and their cgroups; see systemd.unit(5) and systemd.slice(5)."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from aisexec_guard.protocol import KILL_UNIT
+
+_SUFFIX: Final = re.compile(r"\.(service|socket|device|mount|automount|swap|target|path|timer|slice|scope)$")
+_LIKE_CGROUP_FILE: Final = re.compile(
+    r"[_.]|cgroup\.|(cpu|cpuacct|cpuset|io|blkio|memory|devices|pids"
+    r"|bpf-(firewall|devices|foreign|socket-bind|restrict-network-interfaces))\.[^.]*$"
+)
+"""The names that systemd prefixes with an underscore, because a cgroup's own files could have them."""
+_NOT_PLAIN: Final = re.compile(rb"^\.|[^A-Za-z0-9:_./]")
+
+
+class UnitCommand(NamedTuple):
+    """A parsed systemctl command."""
+
+    verb: str
+    unit: str
+
+
+def full_name(unit: str) -> str:
+    """Append .service to a unit name that has no type suffix, as systemctl does."""
+    return unit if _SUFFIX.search(unit) else f"{unit}.service"
+
+
+def parse_command(argv: Sequence[str]) -> UnitCommand | None:
+    """Parse a plain `systemctl start`, `stop` or `is-active --quiet` of one unit."""
+    match argv:
+        case ["systemctl", "start" | "stop" as verb, unit] | [
+            "systemctl",
+            "is-active" as verb,
+            "--quiet",
+            unit,
+        ]:
+            return None if "/" in unit else UnitCommand(verb, full_name(unit))
+    return None
+
+
+def unit_stopped_by(ending: Sequence[str]) -> str:
+    """Return the unit that a cleanup command kills, or "" if it is another command."""
+    return ending[-1] if tuple(ending[-len(KILL_UNIT) - 1 : -1]) == KILL_UNIT else ""
+
+
+def cgroup_of(unit: str, slice_name: str, root: str) -> str:
+    """Return the cgroup that a unit gets when it starts. `root` is the cgroup of the root slice."""
+    words = [] if slice_name == "-.slice" else slice_name.removesuffix(".slice").split("-")
+    names = [*(f"{'-'.join(words[: count + 1])}.slice" for count in range(len(words))), unit]
+    return "/".join(
+        [root.rstrip("/"), *(f"_{one}" if _LIKE_CGROUP_FILE.match(one) else one for one in names)]
+    )
+
+
+def mount_unit(directory: str) -> str:
+    """Return the unit's name for a mount point without symbolic links, as `systemd-escape --path` does."""
+    name = _NOT_PLAIN.sub(lambda match: b"\\x%02x" % match[0][0], os.fsencode(directory).strip(b"/"))
+    return f"{name.decode().replace('/', '-') or '-'}.mount"
