@@ -28,7 +28,7 @@ bin = $(VENV)/bin
 folders = guard ipc aisexec tools
 modules = $(sort $(shell find $(folders) -name '_*.pyx'))
 sources = setup.py $(modules) $(sort $(shell find $(folders) -name '*.pxd')) \
-	$(wildcard ipc/*.h) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
+	guard/kernel/shim.c $(wildcard ipc/*.h) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
 library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
@@ -214,6 +214,6 @@ $(VENV)/.stamp: setup.py $(VENV)/.libraries | $(VENV)/.modules
 	@touch $@
 
 clean:
-	rm -rf aisexec_guard aisexec_ipc aisexec_tools libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf aisexec_guard aisexec_ipc aisexec_tools guard/kernel/shim libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find $(folders) -name '_*.so' -delete
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -58,6 +58,11 @@ def module_name(path: Path) -> str:
     return ".".join((NAMES.get(top, top), *rest))
 
 
+SHIM = "guard/kernel/shim"
+"""The guard's subreaper, a C program. It is built together with the guard's compiled module."""
+WITH_SHIM = "aisexec_guard._linux"
+
+
 def extension(path: Path) -> Extension:
     name = module_name(path)
     return Extension(
@@ -167,7 +172,8 @@ class BuildExtensions(build_ext):
         result, record = Path(self.get_ext_fullpath(each.name)), self.record_of(each)
         if self.force or not result.exists() or not record.exists() or record.read_text() != self.flags(each):
             return True
-        return max(map(os.path.getmtime, [*each.sources, *each.depends])) > result.stat().st_mtime
+        shim = [f"{SHIM}.c"] if each.name == WITH_SHIM else []
+        return max(map(os.path.getmtime, [*each.sources, *each.depends, *shim])) > result.stat().st_mtime
 
     def record_of(self, each: Extension) -> Path:
         return Path(self.build_temp, f"{each.name}.flags")
@@ -185,7 +191,17 @@ class BuildExtensions(build_ext):
         own.build_extension(each)
         if each is CLIENT_LIBRARY:
             own.complete_library()
+        elif each.name == WITH_SHIM:
+            own.build_shim()
         self.record_of(each).write_text(self.flags(each))
+
+    def built_shim(self) -> Path:
+        return Path(self.build_lib, *module_name(Path(SHIM)).split("."))
+
+    def build_shim(self) -> None:
+        flags = CLIENT_LIBRARY.extra_compile_args
+        objects = self.compiler.compile([f"{SHIM}.c"], output_dir=self.build_temp, extra_postargs=flags)
+        self.compiler.link_executable(objects, self.built_shim().as_posix(), extra_postargs=["-s"])
 
     def complete_library(self) -> None:
         """Put the library's other names and the command for resource agents beside it."""
@@ -209,6 +225,8 @@ class BuildExtensions(build_ext):
         super().copy_extensions_to_source()
         for path in Path(self.build_lib, "libais/lib").iterdir():
             self.copy_file(path.as_posix(), "libais/lib")
+        if any(each.name == WITH_SHIM for each in self.extensions):
+            self.copy_file(self.built_shim().as_posix(), SHIM)
 
     def get_ext_filename(self, fullname: str) -> str:
         *folders, name = fullname.split(".")

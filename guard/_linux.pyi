@@ -6,10 +6,13 @@ not. The values of the constants may differ between architectures. Each function
 
 from typing import Final
 
-FS_IOC_SHUTDOWN: Final[int]
+F_OFD_GETLK: Final[int]
+F_OFD_SETLK: Final[int]
 MCL_CURRENT: Final[int]
 MCL_FUTURE: Final[int]
 MCL_ONFAULT: Final[int]
+MNT_DETACH: Final[int]
+MNT_FORCE: Final[int]
 PR_SET_CHILD_SUBREAPER: Final[int]
 PR_SET_PDEATHSIG: Final[int]
 RB_AUTOBOOT: Final[int]
@@ -17,6 +20,7 @@ RB_POWER_OFF: Final[int]
 SIOCGIFMTU: Final[int]
 SO_RCVBUFFORCE: Final[int]
 SO_SNDBUFFORCE: Final[int]
+UMOUNT_NOFOLLOW: Final[int]
 WDIOC_GETSUPPORT: Final[int]
 WDIOC_GETTIMEOUT: Final[int]
 WDIOC_KEEPALIVE: Final[int]
@@ -24,6 +28,9 @@ WDIOC_SETOPTIONS: Final[int]
 WDIOC_SETTIMEOUT: Final[int]
 WDIOF_SETTIMEOUT: Final[int]
 WDIOS_ENABLECARD: Final[int]
+
+def cached_device(path: bytes) -> tuple[int, int]:
+    """Return the major and minor number of a file's file system, without asking its server."""
 
 def close_range(first: int, last: int) -> None:
     """Close the descriptors from `first` up to and including `last`. It needs Linux 5.9."""
@@ -36,3 +43,5 @@ def pidfd_open(pid: int) -> int:
 
 def pidfd_send_signal(pidfd: int, number: int) -> None: ...
 def prctl(option: int, value: int) -> None: ...
+def mlockall(flags: int) -> None: ...
+def umount2(path: bytes, flags: int) -> None: ...

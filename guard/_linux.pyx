@@ -5,10 +5,12 @@ from cpython.exc cimport PyErr_SetFromErrno
 
 cdef extern from *:
     """
+    #include <fcntl.h>
     #include <linux/types.h>
     #include <linux/watchdog.h>
     #include <sys/ioctl.h>
     #include <sys/mman.h>
+    #include <sys/mount.h>
     #include <sys/prctl.h>
     #include <sys/reboot.h>
     #include <sys/socket.h>
@@ -39,19 +41,27 @@ cdef extern from *:
     #ifndef MCL_ONFAULT
     #define MCL_ONFAULT (MCL_FUTURE << 1)
     #endif
-    /* Only recent versions of linux/fs.h have this name. _IOR supplies the architecture's encoding. */
-    #ifndef FS_IOC_SHUTDOWN
-    #define FS_IOC_SHUTDOWN _IOR('X', 125, __u32)
+    #ifndef AT_STATX_DONT_SYNC
+    #define AT_STATX_DONT_SYNC 0x4000
     #endif
     """
     long syscall(long number, ...)
     int c_prctl "prctl"(int option, ...)
+    int c_mlockall "mlockall"(int flags)
+    int c_umount2 "umount2"(const char *path, int flags)
     const long NR_close_range "__NR_close_range"
     const long NR_memfd_create "__NR_memfd_create"
     const long NR_pidfd_open "__NR_pidfd_open"
     const long NR_pidfd_send_signal "__NR_pidfd_send_signal"
     const unsigned long MFD_CLOEXEC
-    const unsigned long c_FS_IOC_SHUTDOWN "FS_IOC_SHUTDOWN"
+    const long NR_statx "__NR_statx"
+    const long AT_FDCWD
+    const long AT_STATX_DONT_SYNC
+    const unsigned long c_MNT_DETACH "MNT_DETACH"
+    const unsigned long c_MNT_FORCE "MNT_FORCE"
+    const unsigned long c_UMOUNT_NOFOLLOW "UMOUNT_NOFOLLOW"
+    const unsigned long c_F_OFD_GETLK "F_OFD_GETLK"
+    const unsigned long c_F_OFD_SETLK "F_OFD_SETLK"
     const unsigned long c_MCL_CURRENT "MCL_CURRENT"
     const unsigned long c_MCL_FUTURE "MCL_FUTURE"
     const unsigned long c_MCL_ONFAULT "MCL_ONFAULT"
@@ -70,10 +80,13 @@ cdef extern from *:
     const unsigned long c_WDIOF_SETTIMEOUT "WDIOF_SETTIMEOUT"
     const unsigned long c_WDIOS_ENABLECARD "WDIOS_ENABLECARD"
 
-FS_IOC_SHUTDOWN = c_FS_IOC_SHUTDOWN
+F_OFD_GETLK = c_F_OFD_GETLK
+F_OFD_SETLK = c_F_OFD_SETLK
 MCL_CURRENT = c_MCL_CURRENT
 MCL_FUTURE = c_MCL_FUTURE
 MCL_ONFAULT = c_MCL_ONFAULT
+MNT_DETACH = c_MNT_DETACH
+MNT_FORCE = c_MNT_FORCE
 PR_SET_CHILD_SUBREAPER = c_PR_SET_CHILD_SUBREAPER
 PR_SET_PDEATHSIG = c_PR_SET_PDEATHSIG
 RB_AUTOBOOT = c_RB_AUTOBOOT
@@ -81,6 +94,7 @@ RB_POWER_OFF = c_RB_POWER_OFF
 SIOCGIFMTU = c_SIOCGIFMTU
 SO_RCVBUFFORCE = c_SO_RCVBUFFORCE
 SO_SNDBUFFORCE = c_SO_SNDBUFFORCE
+UMOUNT_NOFOLLOW = c_UMOUNT_NOFOLLOW
 WDIOC_GETSUPPORT = c_WDIOC_GETSUPPORT
 WDIOC_GETTIMEOUT = c_WDIOC_GETTIMEOUT
 WDIOC_KEEPALIVE = c_WDIOC_KEEPALIVE
@@ -114,3 +128,17 @@ def pidfd_send_signal(int pidfd, int number):
 
 def prctl(int option, unsigned long value):
     checked(c_prctl(option, value, 0UL, 0UL, 0UL))
+
+
+def cached_device(bytes path not None):
+    cdef unsigned int status[64]  # struct statx, whose header older C libraries lack
+    checked(syscall(NR_statx, AT_FDCWD, <const char *>path, AT_STATX_DONT_SYNC, 0UL, status))
+    return status[34], status[35]  # stx_dev_major and stx_dev_minor
+
+
+def mlockall(int flags):
+    checked(c_mlockall(flags))
+
+
+def umount2(bytes path not None, int flags):
+    checked(c_umount2(path, flags))

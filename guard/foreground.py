@@ -26,10 +26,13 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final, NoReturn
 
-from aisexec_guard.child import adopt_orphans, set_parent_death_signal
-from aisexec_guard.loop import Loop
-from aisexec_guard.processes import KILL_INTERVAL, descendants, may_signal, send_signal
-from aisexec_guard.signals import catch_signals
+from aisexec_guard.core.effects import Kill, Terminate
+from aisexec_guard.core.processes import Processes, Role
+from aisexec_guard.core.resource import HELD, Context, Release
+from aisexec_guard.kernel.child import adopt_orphans, set_parent_death_signal
+from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.processes import reap_children
+from aisexec_guard.kernel.trees import Tree
 
 PROCESS_NAME: Final = "aisexec-guard"
 
@@ -66,8 +69,11 @@ class Foreground:
         self._lock = lock
         self._pid = 0
         """The command's process id, or 0 if it is not running."""
-        self._is_stopping = False
-        self.is_finished = False
+        self._context = Context()
+        self._processes = self._context.add(Processes(state=HELD, role=Role.SERVICE, is_executed=True))
+        """The same resource as a service's processes. This process takes the place of their shim."""
+        self._tree = Tree(loop, os.getpid())
+        self._has_children = True
         loop.watch(channel.fileno(), self._on_request)
         loop.watch(lock, self._on_lock_event)
 
@@ -89,13 +95,10 @@ class Foreground:
 
     def reap(self) -> None:
         """Collect the children that have exited, including adopted orphans."""
-        try:
-            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == self._pid:
-                    self._pid = 0
-                    self._on_command_exit(os.waitstatus_to_exitcode(ended[1]))
-        except ChildProcessError:
-            self.is_finished = True
+        exited, self._has_children = reap_children()
+        if self._pid in exited:
+            status, self._pid = exited[self._pid], 0
+            self._on_command_exit(os.waitstatus_to_exitcode(status))
 
     def _on_command_exit(self, status: int) -> None:
         self._report(ReportKind.ENDED, status)
@@ -116,7 +119,8 @@ class Foreground:
             self.stop_all()
             return
         for number in numbers:
-            send_signal(self._pid, number)
+            with suppress(PermissionError):
+                os.kill(self._pid, number)  # it is not reaped yet, so the pid is still its own
 
     def _on_lock_event(self) -> None:
         """Give `aisexec-lck` a deadline to read the event or hang-up on the lock's connection."""
@@ -133,24 +137,24 @@ class Foreground:
 
     def stop_all(self) -> None:
         """Send SIGTERM to all descendants, and SIGKILL after a timeout."""
-        if not self._is_stopping:
-            self._is_stopping = True
-            for pid in self._descendants():
-                send_signal(pid, signal.SIGTERM)
-                send_signal(pid, signal.SIGCONT)
-            self._loop.call_later(STOP_TIMEOUT, self._kill)
+        self._context.now = now()
+        self._context.deliver(self._processes, Release(STOP_TIMEOUT))
 
-    def _kill(self) -> None:
-        left = self._descendants()
-        for pid in left:
-            send_signal(pid, signal.SIGKILL)
-        if left and not any(map(may_signal, left)):
-            self._report(ReportKind.REFUSED, " ".join(map(str, left)))
-            self.is_finished = True
-        self._loop.call_later(KILL_INTERVAL, self._kill)
-
-    def _descendants(self) -> list[int]:
-        return descendants([os.getpid()])
+    def run(self) -> None:
+        """Return when no process is left, or none that this user may kill."""
+        context = self._context
+        while self._has_children and not self._tree.refused:
+            self._loop.run_once(context.next_deadline)
+            context.now = now()
+            context.run_timers()
+            effects, context.effects = context.effects, []
+            for effect in effects:
+                if isinstance(effect, Terminate):
+                    self._tree.terminate()
+                elif isinstance(effect, Kill):
+                    self._tree.kill()
+        if self._has_children:
+            self._report(ReportKind.REFUSED, " ".join(map(str, self._tree.refused)))
 
 
 def _execute(argv: Sequence[bytes], group: int, ignored: Sequence[int], report: int, parent: int) -> NoReturn:
@@ -185,11 +189,10 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     # Signals that a terminal, a shell or systemd sends to all processes are meant for the command.
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGTSTP):
         signal.signal(number, signal.SIG_IGN)
-    catch_signals(loop, (signal.SIGCHLD,), lambda numbers: foreground.reap())
+    loop.catch_signals((signal.SIGCHLD,), lambda numbers: foreground.reap())
     foreground.start(argv, int(arguments[3]), ignored)
     _detach_stdio()
-    while not foreground.is_finished:
-        loop.run_once()
+    foreground.run()
 
 
 def _ignored() -> list[int]:

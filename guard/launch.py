@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import zlib
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -21,3 +22,13 @@ def launch(module: str, *arguments: object) -> list[str]:
         path.append(str(Path(library.origin).parents[1]))
     start = START.format(path=path, module=module)
     return [sys.executable, "-I", "-S", "-c", start, *map(str, arguments)]
+
+
+def build() -> str:
+    """Return a checksum of the guard's installed files. It changes with a fix that keeps the release."""
+    top = Path(__file__).parent
+    files = sorted(
+        path for pattern in ("*.py", "*.so", "*/*.py", "kernel/shim") for path in top.glob(pattern)
+    )
+    stamps = [(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in files]
+    return f"{zlib.crc32(ascii(stamps).encode()):08x}"

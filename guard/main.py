@@ -1,15 +1,16 @@
 """The entry point of the guard process, which supervises the services that AMF runs.
 
 The guard survives the executive: kept components run until the lease expires, and a restarted executive
-reconnects. The guard's parent is a subreaper that only waits. If the guard is killed, the parent inherits its
-descendants and kills them.
+reconnects. The guard's parent only waits. If the guard dies while no executive could start another, the
+parent becomes the next guard.
 
-The arguments are the descriptor of a stream socket to the executive, the name of the node on this machine,
-the path of the record file under /run, and the executive's release.
+The executive's arguments are the descriptor of a stream socket to it, the name of the node on this machine,
+the path of the record file under /run, and its release. An upgrade uses the options in `main`.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import resource
 import signal
@@ -18,127 +19,89 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
-from aisexec_guard.abandoned import clean_up_abandoned
-from aisexec_guard.child import adopt_orphans, reset_scheduling, set_parent_death_signal
-from aisexec_guard.executives import Executives
-from aisexec_guard.groups import Groups
-from aisexec_guard.guard import Guard
-from aisexec_guard.handover import Handover
-from aisexec_guard.loop import Loop
-from aisexec_guard.processes import kill_descendants, send_signal
-from aisexec_guard.protocol import Notice, Request
-from aisexec_guard.record import Record
-from aisexec_guard.signals import catch_signals
+from aisexec_guard.core.guard import Guard
+from aisexec_guard.core.upgrade import CHECK_ARGUMENT
+from aisexec_guard.driver import RESUME_ARGUMENT, Driver, set_inheritable
+from aisexec_guard.kernel.child import adopt_orphans, open_shim, set_parent_death_signal
+from aisexec_guard.kernel.loop import now
+from aisexec_guard.kernel.processes import read
 
 PROCESS_NAME: Final = "aisexec-guard"
-STANDARD_ERROR: Final = 2
-POLL_INTERVAL: Final = 1.0
-"""Seconds between checks whether another guard is waiting to take over."""
+PARENT_ARGUMENT: Final = "--parent"
+"""Precedes the arguments of `_supervise`, with which an upgraded parent continues."""
+UPGRADED: Final = signal.SIGUSR1
+"""Tells the parent that its child has executed a new program."""
+PARENT_SIGNALS: Final = (signal.SIGCHLD, signal.SIGTERM, signal.SIGQUIT, UPGRADED)
 
 
 def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
-    """Run the guard until it is told to stop, or has no executive and nothing to keep for one."""
-    descriptor, name, path = arguments[:3]
-    release = "".join(arguments[3:4])  # a daemon of 1.4.0 that still runs after an upgrade gives none
     with suppress(OSError):
         Path("/proc/self/comm").write_text(PROCESS_NAME)
-    for each in os.listdir("/proc/self/fd"):
-        with suppress(OSError):  # the descriptor that listed the directory is already closed
-            os.set_inheritable(int(each), int(each) <= STANDARD_ERROR)
-    reset_scheduling()
-    adopt_orphans()
-    _fork_from_parent(int(descriptor), Path(path))
-    adopt_orphans()
-    _allow_descriptors()
-    loop = Loop()
-    record = Record(Path(path))
-    groups = Groups(name, record.groups)
-    leftovers = groups.kill_leftovers()
-    record.groups = groups.place
-
-    finished: list[bool] = []
-
-    def handle(request: Request) -> None:
-        if not handover.handle(request, is_busy=guard.is_busy):
-            guard.handle(request)
-
-    def on_connected() -> None:
-        handover.on_executive_connected()
-        guard.on_executive_connected()
-
-    def on_disconnected() -> None:
-        handover.on_executive_disconnected()
-        guard.on_executive_disconnected()
-
-    executives = Executives(loop, Path(path), handle, on_connected, on_disconnected)
-    handover = Handover(release, executives.send)
-    guard = Guard(loop, groups, record, executives.send)
-    executives.attach(socket.socket(fileno=int(descriptor)))
-
-    def on_signals(numbers: bytes) -> None:
-        if signal.SIGTERM in numbers:
-            guard.stop_all("the guard received SIGTERM", done=lambda: finished.append(True))
-        guard.reap()
-
-    catch_signals(loop, (signal.SIGCHLD, signal.SIGTERM), on_signals)
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
-        signal.signal(number, signal.SIG_IGN)
-    if not groups.place:
-        found = "Cannot create cgroups; tracking service processes by their parents instead"
-        executives.send(Notice(found))
-    if leftovers:
-        executives.send(Notice(f"Killed processes left by an earlier guard: {leftovers}"))
-    def check_for_successor() -> None:
-        """Stop everything and exit if an executive that cannot use this guard has started another one."""
-        if record.has_waiter:
-            guard.stop_all("another guard is taking over", done=lambda: finished.append(True))
-        else:
-            loop.call_later(POLL_INTERVAL, check_for_successor)
-
-    check_for_successor()
-    guard.stop_all("the guard has started")
-    while not finished and (executives.is_connected or guard.is_busy or handover.is_waiting):
-        loop.run_once()
-    executives.close()
-    groups.remove()
-    if record.is_empty:
-        record.remove()
-
-
-def _fork_from_parent(descriptor: int, record: Path) -> None:
-    """Fork, and return only in the child. The parent waits, and cleans up if the child dies abnormally."""
-    parent, executive = os.getpid(), os.getppid()
-    # The child may be ready before the parent has handlers, and a parent that dies could not clean up.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGQUIT))
-    pid = os.fork()
-    if not pid:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        set_parent_death_signal(parent, signal.SIGTERM)
-        return
-    os.close(descriptor)
-    # SIGTERM requests a clean stop. SIGQUIT kills a guard that no longer responds.
-    signal.signal(signal.SIGTERM, lambda *_: send_signal(pid, signal.SIGTERM))
-    signal.signal(signal.SIGQUIT, lambda *_: send_signal(pid, signal.SIGKILL))
+    set_inheritable([fd for fd in map(int, os.listdir("/proc/self/fd")) if fd > sys.stderr.fileno()], False)
     for number in (signal.SIGHUP, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
-    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    for number in (signal.SIGTERM, signal.SIGQUIT):
-        signal.signal(number, signal.SIG_IGN)  # the guard's pid may have been reused
-    if status:
-        kill_descendants()
-        if os.getppid() != executive:  # a live executive starts a new guard, which cleans up
-            clean_up_abandoned(record)
-    os._exit(bool(status))
+    if arguments[0] == CHECK_ARGUMENT:
+        _check()
+    elif arguments[0] == RESUME_ARGUMENT:
+        with open(int(arguments[1]), "rb") as file:
+            driver = Driver.resume(json.load(file))
+        os.kill(os.getppid(), UPGRADED)
+        driver.run()
+    elif arguments[0] == PARENT_ARGUMENT:
+        _supervise(int(arguments[1]), int(arguments[2]), *arguments[3:5])
+    else:
+        descriptor, name, path = arguments[:3]
+        release = "".join(arguments[3:4])  # a daemon of 1.4.0 that still runs after an upgrade gives none
+        _fork_from_parent(int(descriptor), name, path)
+        _serve(name, path, release, socket.socket(fileno=int(descriptor)))
 
 
-def _allow_descriptors() -> None:
-    """Raise the limit on open files: each program needs several, and containers default to 1024."""
-    with suppress(OSError, ValueError):
+def _check() -> None:
+    try:
+        Guard("").resume(json.load(sys.stdin), now())
+        open_shim()
+    except (OSError, ValueError) as error:
+        sys.exit(str(error))
+
+
+def _serve(name: str, path: str, release: str, executive: socket.socket | None) -> None:
+    adopt_orphans()
+    signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    with suppress(OSError, ValueError):  # each program needs several descriptors, and containers allow 1024
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    Driver.start(name, Path(path), release, executive).run()
+
+
+def _fork_from_parent(descriptor: int, name: str, path: str) -> None:
+    """Fork, and return only in the child."""
+    parent, executive = os.getpid(), os.getppid()
+    # The parent takes its signals one by one, so none can arrive before it is ready, or during its upgrade.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, PARENT_SIGNALS)
+    if guard := os.fork():
+        os.close(descriptor)
+        _supervise(guard, executive, name, path)
+    signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    set_parent_death_signal(parent, signal.SIGTERM)
+
+
+def _supervise(guard: int, executive: int, name: str, path: str) -> NoReturn:
+    """Wait for the guard. SIGTERM requests a clean stop, and SIGQUIT kills a guard that hangs."""
+    while not (ended := os.waitpid(guard, os.WNOHANG))[0]:
+        received = signal.sigwaitinfo(PARENT_SIGNALS)
+        if received.si_signo == UPGRADED and received.si_pid == guard:
+            with suppress(OSError, ValueError):  # the old program still does this job
+                argv = [os.fsdecode(word) for word in read(f"/proc/{guard}/cmdline").split(b"\0")]
+                own = [PARENT_ARGUMENT, str(guard), str(executive), name, path]
+                os.execv(argv[0], [*argv[: argv.index(RESUME_ARGUMENT)], *own])
+        elif received.si_signo in (signal.SIGTERM, signal.SIGQUIT):
+            os.kill(guard, signal.SIGTERM if received.si_signo == signal.SIGTERM else signal.SIGKILL)
+    if ended[1] and os.getppid() != executive:  # the executive that has started us starts the next guard
+        _serve(name, path, "", None)
+    os._exit(bool(ended[1]))
 
 
 if __name__ == "__main__":

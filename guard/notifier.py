@@ -14,8 +14,9 @@ import sys
 import time
 from typing import Final
 
-from aisexec_guard.child import describe_exec_error, input_file, set_parent_death_signal
-from aisexec_guard.identity import Identity, NotPreparedError, apply_identity
+from aisexec_guard.core.effects import Identity
+from aisexec_guard.kernel.child import describe_exec_error, input_file, set_parent_death_signal
+from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 from aisexec_guard.protocol import Notification
 
 NOT_EXECUTED: Final = 127

@@ -12,7 +12,8 @@ import subprocess
 import sys
 from typing import Final
 
-from aisexec_guard.identity import Identity, NotPreparedError, apply_identity
+from aisexec_guard.core.effects import Identity
+from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 from aisexec_guard.protocol import DECLARED_TIMEOUT, STOP_SETTINGS, StopSettings
 
 NOT_FOUND: Final = 127

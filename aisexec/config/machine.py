@@ -279,8 +279,8 @@ def interface_index(name: str) -> int | None:
 
 def has_subnet(address: str) -> bool:
     """Return True if the guard would find a device for a virtual IP by its subnet, or if that is unknown."""
-    from aisexec_guard.addresses import subnet_device  # most nodes have no amf.conf
-    from aisexec_guard.netlink import Netlink
+    from aisexec_guard.kernel.addresses import subnet_device  # most nodes have no amf.conf
+    from aisexec_guard.kernel.netlink import Netlink
 
     with suppress(OSError, ValueError), closing(Netlink()) as netlink:
         return subnet_device(address, netlink.assigned()) is not None
@@ -422,7 +422,7 @@ def command_problem(program: str) -> str:
 
 def account_problem(user: str) -> str:
     """Return why the guard could not run a process as this user, or ""."""
-    from aisexec_guard.identity import NotPreparedError, find_account  # most nodes have no amf.conf
+    from aisexec_guard.kernel.identity import NotPreparedError, find_account  # most nodes have no amf.conf
 
     try:
         find_account(user)

@@ -30,9 +30,9 @@ from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.version import VERSION
 from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report, encode
-from aisexec_guard.executives import find_guard
-from aisexec_guard.handles import ProcessHandle
-from aisexec_guard.launch import launch
+from aisexec_guard.kernel.executives import find_guard
+from aisexec_guard.kernel.handles import ProcessHandle
+from aisexec_guard.launch import build, launch
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, NOTIFIER, STOPPER, Request
 
 ANSWER_TIMEOUT: Final = 5.0
@@ -95,7 +95,7 @@ class Process(Protocol):
 
     def poll(self) -> int | None: ...
     def wait(self, timeout: float) -> int: ...
-    def send_signal(self, number: int) -> None: ...
+    def send_signal(self, number: int) -> object: ...
 
 
 class AdoptedProcess(ProcessHandle):
@@ -313,7 +313,7 @@ class GuardedPrograms:
         if isinstance(report, protocol.Alive):
             self._was_heard = True
             return
-        if isinstance(report, protocol.Recalled):  # if it is late, this node has started without its text
+        if isinstance(report, protocol.Recalled):  # after an upgrade, or too late for its text to count
             self._release = report.release
             return
         if isinstance(report, protocol.Held):
@@ -329,7 +329,7 @@ class GuardedPrograms:
             self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""
             report = protocol.Clean(why or report.reason)
-        if isinstance(report, protocol.Stopped):
+        if isinstance(report, protocol.Stopped | protocol.StopFailed):
             report = report._replace(problem=_readable(report.problem))
         self._deliver(report)
 
@@ -341,6 +341,7 @@ class GuardedPrograms:
         held, self._held = tuple(self._held), []
         pid = self._process.pid
         self._log(LOG_NOTICE, f"Reconnected to the guard (process {pid}), which runs {len(held)} components")
+        self._send(protocol.Upgrade(launch("main"), VERSION, build()))
         self._deliver(Resumed(held, self._is_late))
 
     def _lost(self, why: str) -> None:
@@ -352,7 +353,7 @@ class GuardedPrograms:
         )
         self._lost_because = f"the guard {why}"
         self._disconnect()
-        self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard's descendants
+        self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard, whose shims kill the rest
         if self._ready:  # not from here, because a service's own request may have led to this
             self._later(0.0, lambda: self._deliver(GuardLost()))
         self._later(GONE_POLL if self._ready else RESTART_DELAY, self._replace)

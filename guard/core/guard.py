@@ -209,7 +209,7 @@ class Guard:
         if self.mode is Mode.FROZEN and not self._may_freeze():
             self._expire()
         # Advancing looks at every stop, so it is done once for all the events that arrive together.
-        self._must_advance = not is_tick and (bool(self._stops) or self.mode is Mode.STOPPING)
+        self._must_advance = not is_tick and bool(self._stops or self.mode is Mode.STOPPING or self._upgrade)
         if is_tick:
             for component in self._stops.advance():
                 requests.on_stopped(component)
@@ -217,7 +217,7 @@ class Guard:
                 self._report_stop()
         assert not context.events, "a release is answered only by a later event"
         requests.resume()
-        if self._upgrade is not None:
+        if is_tick and self._upgrade is not None and not context.effects:  # their answers would be lost
             self._advance_upgrade(self._upgrade)
         effects, context.effects = context.effects, []
         if context.is_dirty:

@@ -27,6 +27,8 @@ DEFAULT_TIMEOUT: Final = 10.0
 """The stop timeout in seconds of a component for which the executive has given none."""
 RETRY_DELAY: Final = 5.0
 """Seconds between attempts to release a stuck resource while the guard stops everything."""
+LOG_LINES_MAX: Final = 20
+"""The most different problems that are logged about one stop."""
 
 StopRequest = Stop | RemoveAddress | Unmount
 _REPLIES: Final = {Stop: Stopped, RemoveAddress: Addressed, Unmount: Mounted}
@@ -46,6 +48,7 @@ class _Stop:
     """The resources that this stop has tried to release, each with `Stops._releases` at the last attempt."""
     busy: str = ""
     """The reason in the last Busy report."""
+    logged: set[str] = field(default_factory=set)
 
 
 class Stops:
@@ -176,6 +179,7 @@ class Stops:
                 context.send(_REPLIES[type(request)](request.number, problem))  # type: ignore[arg-type]
         stop.requests.clear()
         if problem and stop.is_urgent:
+            self._log_once(stop, f"{component}: {problem}")
             self.retry_at = min(self.retry_at, context.now + RETRY_DELAY)
         return not (problem and stop.is_urgent)
 
@@ -224,10 +228,15 @@ class Stops:
         if reason and reason != stop.busy:
             stop.busy = reason
             if stop.is_urgent:
-                self._context.log(f"{reason}; the guard keeps trying to unmount it")
+                self._log_once(stop, f"{reason}; the guard keeps trying to unmount it")
             for request in stop.requests if self.reports_busy else ():
                 if request.number:
                     self._context.send(Busy(request.number, reason))
+
+    def _log_once(self, stop: _Stop, text: str) -> None:
+        if text not in stop.logged and len(stop.logged) < LOG_LINES_MAX:
+            stop.logged.add(text)
+            self._context.log(text)
 
     def forget_requests(self) -> None:
         """Answer none of the present requests, because their executive has gone."""

@@ -4,9 +4,9 @@ The guard probes for duplicates before it adds an address, and announces the add
 probe for or hold the same address at once, the lower link address wins. Each address has a kernel lifetime
 slightly longer than the lease, so it disappears even if the guard is killed.
 
-The guard remembers which addresses it holds. Their devices, routes and announcements follow from the kernel's
-state on every netlink event. An address always has a host prefix: with a wider one, an IPv4 address that
-arrives later in the same subnet would become its secondary, and be removed together with it.
+The core decides which addresses the node holds. Their devices, routes and announcements follow from the
+kernel's state on every netlink event. An address always has a host prefix: with a wider one, an IPv4 address
+that arrives later in the same subnet would become its secondary, and be removed together with it.
 """
 
 from __future__ import annotations
@@ -20,9 +20,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aisexec_guard.loop import Loop, Timer, now
-from aisexec_guard.neighbours import Device, Neighbours, describe
-from aisexec_guard.netlink import Assigned, Link, Netlink, Route
+from aisexec_guard.core.effects import UNKNOWN_DEVICE, AssignAddress, ProbeAddress, WithdrawAddress
+from aisexec_guard.core.events import AddressConflict, AddressProbed, AddressSeen, Event
+from aisexec_guard.kernel.loop import Loop, Timer, now
+from aisexec_guard.kernel.neighbours import Device, Neighbours, describe
+from aisexec_guard.kernel.netlink import Assigned, Link, Netlink, Route
 
 PROBES: Final = 3
 PROBE_INTERVAL: Final = 0.04
@@ -42,14 +44,13 @@ ALREADY_REMOVED: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
 
 ReplyCallback = Callable[[str], object]
 """A completion callback. It receives an error text, or "" on success."""
-ConflictCallback = Callable[[str, str, bool], object]
-"""A callback for a duplicate address. It receives the address, a description, and whether this node lost."""
 
 
 class VirtualIp:
     """A virtual IP that this node holds or is about to add."""
 
-    def __init__(self, text: str, configured: str, *, probes: bool) -> None:
+    def __init__(self, text: str, configured: str, *, probes: bool, resource: int = 0) -> None:
+        self.resource = resource
         self.text = text
         self.family, self.address, self.prefix = parse_address(text)
         self.configured = configured
@@ -96,58 +97,70 @@ class Probe(NamedTuple):
 
     held: VirtualIp
     device: Device
-    on_failure: ReplyCallback
-    """Called with an error text if another host has the address, or if the probe fails or is cancelled."""
-    on_free: Callable[[], object]
-    """Called if no other host claims the address."""
+    done: ReplyCallback
+    """Called with "" if no other host claims the address, and otherwise with an error text."""
 
 
 class Addresses:
     """The virtual IPs of this node, keyed by the text that the executive sends, such as 192.0.2.10/24."""
 
-    def __init__(self, loop: Loop, on_conflict: ConflictCallback) -> None:
+    def __init__(self, loop: Loop, emit: Callable[[Event], object]) -> None:
         self._loop = loop
-        self._on_conflict = on_conflict
+        self._emit = emit
         self._netlink = Netlink()
         self._neighbours = Neighbours(loop)
         self._held: dict[str, VirtualIp] = {}
         self._lease = 0.0
         self._probes: dict[str, Probe] = {}
 
-    def add(self, text: str, device: str, answer: ReplyCallback, *, probes: bool = True) -> None:
-        """Add an address unless another host already has it. Without `probes`, no host is asked."""
-        if text in self._held:
-            answer("")
-            return
+    def probe(self, effect: ProbeAddress) -> None:
+        """Check that neither this node nor, with `probes`, another host has an address."""
+        self._cancel_probe(effect.address)
         try:
-            held = VirtualIp(text, device, probes=probes)
-            seen = describe(self._first_link(held, self._netlink.links()), held.family)
+            held = VirtualIp(effect.address, effect.device, probes=effect.probes, resource=effect.resource)
+            seen = describe(self._first_link(held), held.family)
         except (OSError, ValueError) as error:
-            answer(_error_text(text, error))
+            self._emit(AddressProbed(effect.resource, 0, _error_text(effect.address, error)))
             return
-        self._cancel_probe(text)
-        if probes and seen.link_address:  # only Ethernet can be probed
-            self._start_probe(Probe(held, seen, answer, partial(self._take, held, answer)))
+        if held.probes and seen.link_address:  # only Ethernet can be probed
+            self._start_probe(Probe(held, seen, partial(self._on_probed, held)))
         else:
-            self._take(held, answer)
+            self._on_probed(held, "")
 
-    def remove(self, text: str) -> str:
-        """Remove an address if it is present. Return an error text, or "" on success."""
-        self._cancel_probe(text)
-        held = self._held.pop(text, None)
+    def _on_probed(self, held: VirtualIp, problem: str) -> None:
+        try:  # the device may have changed during the probe
+            self._emit(AddressProbed(held.resource, 0 if problem else self._first_link(held).number, problem))
+        except (OSError, ValueError) as error:
+            self._emit(AddressProbed(held.resource, 0, _error_text(held.text, error)))
+
+    def assign(self, effect: AssignAddress) -> None:
+        held = VirtualIp(effect.address, effect.device, probes=effect.probes, resource=effect.resource)
+        self._held[held.text] = held
+        try:
+            links, present = self._netlink.links(), self._netlink.assigned()
+            held.link = next((one for one in links if one.number == effect.interface), None)
+            self._follow(held, links, present)
+        except OSError as error:
+            held.error = _error_text(held.text, error)
+        self._emit(AddressSeen(held.resource, 0 if held.link is None else held.link.number, held.error))
+
+    def withdraw(self, effect: WithdrawAddress) -> None:
+        self._cancel_probe(effect.address)
+        held = self._held.pop(effect.address, None)
+        interface = effect.interface if held is None or held.link is None else held.link.number
         try:
             if held is not None:
                 self._take_off(held)
-            else:
-                self._remove_leftovers(VirtualIp(text, "", probes=False))
-        except (OSError, ValueError) as error:
-            return _error_text(text, error)
-        return ""
-
-    def cancel_probes(self) -> None:
-        """Cancel all duplicate checks in progress, and with them the pending additions."""
-        for text in list(self._probes):
-            self._cancel_probe(text)
+            if interface:
+                left = held or VirtualIp(effect.address, "", probes=False)
+                self._remove_leftovers(left, interface)
+                interface = next((one.device for one in self._leftovers(left, interface)), 0)
+        except OSError as error:
+            self._emit(AddressSeen(effect.resource, interface, _error_text(effect.address, error)))
+        except ValueError:  # the record is damaged, and no such address can exist
+            self._emit(AddressSeen(effect.resource, 0))
+        else:
+            self._emit(AddressSeen(effect.resource, interface))
 
     def renew(self, until: float) -> None:
         """Fit the kernel lifetime of every address to a lease that lasts until `until`."""
@@ -162,17 +175,6 @@ class Addresses:
         shortest = min(self._lease, now() + LIFETIME_MAX / 2)
         longest = max(self._lease, now()) + LIFETIME_MARGIN + 2  # a lifetime is rounded up to whole seconds
         return not shortest <= held.until <= longest
-
-    def withdraw(self) -> bool:
-        """Take all addresses off their devices until the next `renew`. Return False if one remains."""
-        self.cancel_probes()
-        self._lease = 0.0
-        try:
-            for held in self._held.values():
-                self._take_off(held)
-        except OSError:
-            return False
-        return True
 
     def announce(self) -> None:
         """Announce all reachable addresses to the neighbours again."""
@@ -190,19 +192,25 @@ class Addresses:
         if now() >= self._lease:  # another node may have the addresses by now
             return
         for held in self._held.values():
-            held.error = ""
-            # An address stays on its device if the node's own address in that subnet goes away.
-            link = self._find_link(held.text, held.configured, links, present)
-            if link is None and not held.configured:
-                link = _current_link(held, links)
-            try:
-                if link is None:
-                    self._take_off(held)
-                else:
-                    self._put_on(held, link, present)
-            except OSError as error:
-                held.error = _error_text(held.text, error)
-                held.silence()
+            before = held.link
+            self._follow(held, links, present)
+            if held.link is not None and (before is None or before.number != held.link.number):
+                self._emit(AddressSeen(held.resource, held.link.number, has_moved=True))
+
+    def _follow(self, held: VirtualIp, links: Sequence[Link], present: Sequence[Assigned]) -> None:
+        held.error = ""
+        # An address stays on its device if the node's own address in that subnet goes away.
+        link = self._find_link(held.text, held.configured, links, present)
+        if link is None and not held.configured:
+            link = _current_link(held, links)
+        try:
+            if link is None:
+                self._take_off(held)
+            else:
+                self._put_on(held, link, present)
+        except OSError as error:
+            held.error = _error_text(held.text, error)
+            held.silence()
 
     def problem(self, text: str, device: str, links: Sequence[Link], present: Sequence[Assigned]) -> str:
         """Return why an address, or a device if there is no address, cannot carry traffic, or ""."""
@@ -234,13 +242,13 @@ class Addresses:
         index = subnet_device(text, subnets)
         return next((one for one in links if one.number == index), None)
 
-    def _first_link(self, held: VirtualIp, links: Sequence[Link]) -> Link:
+    def _first_link(self, held: VirtualIp) -> Link:
         """Return the device for an address that this node does not hold yet. Raises ValueError or OSError."""
         present = self._netlink.assigned()
-        link = self._find_link(held.text, held.configured, links, present)
+        link = self._find_link(held.text, held.configured, self._netlink.links(), present)
         for each in present:
             is_elsewhere = held.is_link_local and link is not None and each.device != link.number
-            if each.address == held.address and each.permanent and not is_elsewhere:
+            if each.address == held.address and not is_elsewhere:
                 name = socket.if_indextoname(each.device)
                 raise ValueError(f"this node already has it on {name}, outside cluster control; remove it")
         if link is not None:
@@ -251,20 +259,6 @@ class Addresses:
         raise ValueError(f"no network device has an address in this subnet; {advice}")
 
     # Changing the kernel's state.
-
-    def _take(self, held: VirtualIp, answer: ReplyCallback) -> None:
-        try:
-            link = self._first_link(held, self._netlink.links())  # it may have changed during the probe
-            if held.family == socket.AF_INET6:  # a leftover would keep its prefix length
-                self._remove_leftovers(held, link.number)
-            self._put_on(held, link, self._netlink.assigned())
-        except (OSError, ValueError) as error:
-            with suppress(OSError):  # the address then expires
-                self._take_off(held)
-            answer(_error_text(held.text, error))
-            return
-        self._held[held.text] = held
-        answer("")
 
     def _put_on(self, held: VirtualIp, link: Link, present: Sequence[Assigned]) -> None:
         """Add and announce whatever an address lacks on a device. Raises OSError.
@@ -320,13 +314,23 @@ class Addresses:
             with suppress(OSError):  # it expires, and must not make a stop fail
                 self._netlink.remove_route(route)
 
-    def _remove_leftovers(self, left: VirtualIp, device: int | None = None) -> None:
-        """Remove an address that a killed guard may have left behind, from one device or from all."""
-        links = {link.number: link for link in self._netlink.links()}
+    def _leftovers(self, left: VirtualIp, interface: int) -> list[Assigned]:
+        """Return what a guard has added. The node's own DHCP or SLAAC address can have the same bytes."""
         in_use = [held.on(held.link) for held in self._held.values() if held.link is not None]
-        for each in self._netlink.assigned():
-            is_left = each.address == left.address and not each.permanent and each not in in_use
-            if is_left and device in (None, each.device) and (link := links.get(each.device)):
+        prefixes = {8 * len(left.address)}
+        if interface == UNKNOWN_DEVICE:  # release 1.4.0 added an address with the prefix of its subnet
+            prefixes.add(left.prefix)
+        return [
+            each
+            for each in self._netlink.assigned()
+            if each.address == left.address and each.prefix in prefixes and not each.permanent
+            and interface in (UNKNOWN_DEVICE, each.device) and each not in in_use
+        ]  # fmt: skip
+
+    def _remove_leftovers(self, left: VirtualIp, interface: int) -> None:
+        """Remove an address that a killed guard has left behind."""
+        for each in self._leftovers(left, interface):
+            for link in (one for one in self._netlink.links() if one.number == each.device):
                 with _keeping_secondaries(each, link):
                     self._withdraw(each)
                 self._release_route(left, link)
@@ -361,14 +365,14 @@ class Addresses:
     def _recheck(self, held: VirtualIp, device: Device) -> None:
         """Probe again to verify that no other host has the address."""
         if held.announced is device and held.text not in self._probes:
-            self._start_probe(Probe(held, device, lambda why: None, lambda: None))
+            self._start_probe(Probe(held, device, lambda why: None))
 
     def _send_probe(self, probe: Probe, times: int) -> None:
         if self._probes.get(probe.held.text) is not probe:
             return
         if times == 0:
             self._finish(probe)
-            probe.on_free()
+            probe.done("")
             return
         try:
             self._neighbours.probe(probe.device, probe.held.address)
@@ -392,7 +396,7 @@ class Addresses:
         if is_held:
             self._resolve_conflict(probe, owner, why)
         else:
-            probe.on_failure(why if is_probe else f"{why}; {PROBE_ADVICE}")
+            probe.done(why if is_probe else f"{why}; {PROBE_ADVICE}")
 
     def _is_own(self, link_address: bytes) -> bool:
         with suppress(OSError):
@@ -406,15 +410,11 @@ class Addresses:
         wins = probe.device.link_address < owner
         if wins:
             self._announce(probe.held, probe.device)
-        else:
-            self.remove(probe.held.text)
-        self._on_conflict(probe.held.text, why, not wins)
+        self._emit(AddressConflict(probe.held.resource, why, is_lost=not wins))
 
     def _cancel_probe(self, text: str) -> None:
         if (probe := self._probes.get(text)) is not None:
             self._finish(probe)
-            if text not in self._held:
-                probe.on_failure(f"adding {text} was cancelled")
 
     def _finish(self, probe: Probe) -> None:
         del self._probes[probe.held.text]
@@ -481,7 +481,7 @@ def _same_network(one: bytes, other: bytes, prefix: int) -> bool:
 
 
 def _fail_probe(probe: Probe, error: OSError) -> None:
-    probe.on_failure(_error_text(probe.held.text, error))
+    probe.done(_error_text(probe.held.text, error))
 
 
 def _error_text(text: str, error: OSError | ValueError) -> str:

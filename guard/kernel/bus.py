@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from aisexec_guard.loop import Loop
+from aisexec_guard.kernel.loop import Loop
 
 if TYPE_CHECKING:
     from jeepney import Message

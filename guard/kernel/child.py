@@ -1,18 +1,22 @@
-"""Start a program without the executive's real-time priority, raised limits and OOM protection."""
+"""Fork the guard's children. A program gets neither its priority, nor its limits and OOM protection."""
 
 from __future__ import annotations
 
+import json
 import os
 import resource
 import signal
-from collections.abc import Mapping, Sequence
+import struct
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
+from itertools import pairwise
 from typing import Final, NoReturn
 
 from aisexec_guard._linux import PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG, close_range, memfd_create, prctl
-from aisexec_guard.groups import Group
-from aisexec_guard.identity import AS_GUARD, Identity, NotPreparedError, apply_identity
+from aisexec_guard.core.effects import Spawn
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.identity import NotPreparedError, apply_identity
 
 INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG")
 """Variables that a child inherits from the guard, unless its component sets them."""
@@ -26,6 +30,10 @@ LIMITS: Final = {
 """systemd's default soft and hard limits for the resources whose limits the executive's unit raises."""
 
 DESCRIPTORS_MAX: Final = 2**31 - 1
+SHIM: Final = os.path.join(os.path.dirname(__file__), "shim")
+STATUS: Final = struct.Struct("ii")
+"""A pid, and its exit status or the negated number of its fatal signal."""
+_ALL_SIGNALS: Final = signal.valid_signals()
 
 
 def adopt_orphans() -> None:
@@ -41,48 +49,107 @@ def set_parent_death_signal(parent: int, number: int = signal.SIGKILL) -> None:
         raise ProcessLookupError
 
 
-def start_child(
-    argv: Sequence[str], env: Mapping[str, str], group: Group, output: int, identity: Identity = AS_GUARD
-) -> tuple[int, int]:
-    """Fork and execute a program. Return its process id and the read end of an error pipe.
+def open_shim() -> int:
+    """Open the program of shim.c, so that a later upgrade or removal of its file does not matter."""
+    return os.open(SHIM, os.O_RDONLY)
 
-    The pipe delivers an error text if the program cannot be executed, and is closed empty otherwise.
+
+def start_child(effect: Spawn, cgroup: str, output: int, shim: int, lock: int) -> tuple[int, int, int]:
+    """Fork a shim, which forks the program and keeps `lock` open. Raises OSError.
+
+    Return the shim's pid and two pipes. The first delivers an error text if the program cannot be executed,
+    and is closed empty otherwise. The second delivers a STATUS that names the program, and one for each exit.
     """
-    problem, report = os.pipe()
-    guard = os.getpid()
-    _changed_signals()  # fill the cache once, not in every child
-    pid = os.fork()
-    if pid == 0:
-        _exec_child(argv, env, group, output, report, guard, identity)
-    os.close(report)
-    group.add(pid)  # the child also joins by itself, but may be killed before it does
-    return pid, problem
-
-
-def _exec_child(
-    argv: Sequence[str],
-    env: Mapping[str, str],
-    group: Group,
-    output: int,
-    report: int,
-    guard: int,
-    identity: Identity,
-) -> NoReturn:
+    if not effect.argv:
+        raise OSError(0, "the command is empty")
+    guard, pipes = os.getpid(), [*os.pipe()]
     try:
-        _reset_signals()
+        pipes += os.pipe()
+        if not (pid := _fork()):
+            _exec_shim(effect, cgroup, guard, (output, pipes[1], pipes[3], shim, lock))
+    except OSError:
+        for fd in pipes:
+            os.close(fd)
+        raise
+    os.close(pipes[1])
+    os.close(pipes[3])
+    return pid, pipes[0], pipes[2]
+
+
+def start_helper(work: Callable[[], object]) -> tuple[int, int]:
+    """Run a function in a child. Return its pid, and a pipe with the result as JSON. Raises OSError."""
+    guard, (result, report) = os.getpid(), os.pipe()
+    try:
+        if not (pid := _fork()):
+            try:
+                close_descriptors(report)
+                set_parent_death_signal(guard)
+                os.write(report, json.dumps(work()).encode())
+            except BaseException as error:
+                os.write(report, repr(error).encode("utf-8", "replace"))
+            finally:
+                os._exit(0)
+    except OSError:
+        os.close(result)
+        raise
+    finally:
+        os.close(report)
+    return pid, result
+
+
+def _fork() -> int:
+    """Fork a child with all signals blocked, because the guard's handlers would wake the guard."""
+    _changed_signals()  # fill the cache once, not in every child
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)
+    pid = -1
+    try:
+        pid = os.fork()
+    finally:
+        if pid:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    return pid
+
+
+def _exec_shim(effect: Spawn, cgroup: str, guard: int, descriptors: Sequence[int]) -> NoReturn:
+    output, errors, statuses, shim, lock = descriptors
+    try:
+        close_descriptors(*descriptors)
+        adopt_orphans()  # this survives the exec
+        parent = os.getpid()
+        if not (program := os.fork()):
+            _exec_program(effect, cgroup, output, errors, parent)
+        os.write(statuses, STATUS.pack(program, 0))
+        null = os.open(os.devnull, os.O_RDWR)
+        for target in (0, 1, 2):
+            os.dup2(null, target)
+        for fd in (statuses, shim, lock):  # QEMU's user mode opens the shim again after the exec
+            if fd >= 0:
+                os.set_inheritable(fd, True)
+        argv = ["aisexec-shim", str(guard), str(statuses)]
+        os.execve(shim, argv, {})
+    except BaseException as error:
+        os.write(errors, f"aisexec-shim cannot be started: {error}".encode("utf-8", "replace"))
+    finally:
+        os._exit(127)
+
+
+def _exec_program(effect: Spawn, cgroup: str, output: int, report: int, shim: int) -> NoReturn:
+    argv, identity = effect.argv, effect.identity
+    try:
         for target in (1, 2):
             os.dup2(output, target)
-        close_descriptors(keep=report)
+        close_descriptors(report)
         os.setsid()
-        group.add(os.getpid())
+        _reset_signals()
+        cgroups.enter(cgroup)
         reset_scheduling()
         _reset_privileges()
         os.dup2(input_file(identity.input), 0)
         os.umask(0o022)
         own = apply_identity(identity)
-        set_parent_death_signal(guard)  # must follow the change of user, which clears the parent-death signal
+        set_parent_death_signal(shim)  # must follow the change of user, which clears the parent-death signal
         inherited = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
-        os.execvpe(argv[0], list(argv), {**inherited, **own, **group.mark, **env})
+        os.execvpe(argv[0], list(argv), {**inherited, **own, **effect.env})
     except NotPreparedError as error:
         os.write(report, str(error).encode("utf-8", "replace"))
     except OSError as error:
@@ -93,18 +160,18 @@ def _exec_child(
         os._exit(127)
 
 
-def close_descriptors(keep: int) -> None:
-    """Close all descriptors from 3 on, except `keep`. They may lie above the process's limit.
+def close_descriptors(*keep: int) -> None:
+    """Close all descriptors from 3 on, except those in `keep`. They may lie above the process's limit.
 
     os.closerange would try each of two billion numbers if Python or the kernel lacks close_range(2).
     """
     try:
-        if keep > 3:
-            close_range(3, keep - 1)
-        close_range(max(3, keep + 1), DESCRIPTORS_MAX)
+        for before, after in pairwise(sorted({2, *(fd for fd in keep if fd > 2), DESCRIPTORS_MAX + 1})):
+            if after > before + 1:
+                close_range(before + 1, after - 1)
     except OSError:
         for fd in map(int, os.listdir("/proc/self/fd")):
-            if fd >= 3 and fd != keep:
+            if fd >= 3 and fd not in keep:
                 with suppress(OSError):  # the list includes the descriptor through which it was read
                     os.close(fd)
 

@@ -8,15 +8,16 @@ written once the daemon runs, so they never delay a boot.
 from __future__ import annotations
 
 import os
-import string
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from aisexec_guard.loop import Loop, Timer
-from aisexec_guard.protocol import Mount, Request, Run, Stop, Unmount
-from aisexec_guard.unit_jobs import parse_command
+from aisexec_guard.core.effects import Spawn
+from aisexec_guard.core.events import Event, Exited
+from aisexec_guard.core.processes import RELOAD_TIMEOUT
+from aisexec_guard.kernel.loop import Loop, Timer
 
 UNIT_VARIABLE: Final = "AISEXEC_UNIT"
 """The environment variable in which the daemon's unit file passes its name. Without it nothing is written."""
@@ -29,12 +30,7 @@ STORAGE: Final = (
 )  # fmt: skip
 """The units that take block devices away when they stop."""
 
-RELOAD_TIMEOUT: Final = 5.0
-"""The seconds for which a request waits for systemd to read the drop-ins."""
-
-_PLAIN: Final = frozenset(f"{string.ascii_letters}{string.digits}:_.".encode())
-
-RunTool = Callable[[Sequence[str], Callable[[int, str], object]], object]
+RunTool = Callable[[Spawn, Callable[[Event], object]], object]
 
 
 class DropIns:
@@ -64,42 +60,32 @@ class DropIns:
         self._is_stale = False
         """True if files have changed since the last reload began."""
         self._reloading: Timer | None = None
+        self._reloads = 0
         self._has_failed = False
 
-    def prepare(self, requests: Sequence[Request]) -> bool:
-        """Update the drop-ins for the next requests. Return False if the first must wait for `on_reloaded`.
+    @property
+    def is_pending(self) -> bool:
+        """True until systemd has read the present files. `on_reloaded` is called after each reload."""
+        return self._reloading is not None
 
-        Only requests about systemd units wait. One reload serves all of them that are queued.
-        """
-        if not self._daemon:
-            return True
-        first = requests[0]
-        if isinstance(first, Mount):
-            self._add(first.component, mount_unit(first.directory))
-            self._reload()
-        elif isinstance(first, Unmount):  # umount(8) does not wait for a job
-            self._remove(first.component)
-            self._reload()
-        elif self._apply(first):
-            if self._is_stale:
-                for request in _first_of_each_component(requests):
-                    self._apply(request)
-            self._reload()
-            return self._reloading is None
-        return True
+    def set(self, component: str, unit: str) -> None:
+        """Give a component's unit its drop-in, or remove the drop-in if `unit` is empty."""
+        if not self._daemon or self._units.get(component, "") == unit:
+            return
+        if (before := self._units.pop(component, None)) is not None:
+            self._delete(self._path(before))
+        if unit:
+            self._units[component] = unit
+            no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
+            self._write(unit, f"[Unit]\nBefore={self._daemon}\n{no_restart}")
+        self._reload_soon()
 
-    def _apply(self, request: Request) -> bool:
-        """Update the drop-in for a request. Return True if the request starts or stops a unit."""
-        if isinstance(request, Stop):
-            self._remove(request.component)
-            return self._is_stale or self._reloading is not None
-        if not isinstance(request, Run) or (command := parse_command(request)) is None:
-            return False
-        if command.verb == "start":
-            self._add(request.component, command.unit)
-        elif command.verb == "stop":
-            self._remove(request.component)
-        return command.verb != "is-active"
+    def snapshot(self) -> dict[str, Any]:
+        return {"units": self._units, "is_stale": self.is_pending}
+
+    def resume(self, snapshot: dict[str, Any]) -> None:
+        self._units, self._is_stale = snapshot["units"], snapshot["is_stale"]
+        self._reload_soon()
 
     def reset(self) -> None:
         """Remove the drop-ins of all components, including an earlier guard's, and write the daemon's."""
@@ -111,21 +97,10 @@ class DropIns:
                 self._delete(path)
         if not self._path(self._daemon).exists():
             self._write(self._daemon, f"[Unit]\nAfter={' '.join(STORAGE)}\n")
-        self._reload()
+        self._reload_soon()
 
     def _path(self, unit: str) -> Path:
         return self._directory / f"{unit}.d" / self._name
-
-    def _add(self, component: str, unit: str) -> None:
-        if self._units.get(component) != unit:
-            self._remove(component)
-            self._units[component] = unit
-            no_restart = "[Service]\nRestart=no\n" if unit.endswith(".service") else ""
-            self._write(unit, f"[Unit]\nBefore={self._daemon}\n{no_restart}")
-
-    def _remove(self, component: str) -> None:
-        if (unit := self._units.pop(component, None)) is not None:
-            self._delete(self._path(unit))
 
     def _write(self, unit: str, text: str) -> None:
         path = self._path(unit)
@@ -144,44 +119,33 @@ class DropIns:
             self._is_stale = True
             path.parent.rmdir()
 
+    def _reload_soon(self) -> None:
+        """Reload once for all the changes of this turn of the loop."""
+        if self._is_stale and self._reloading is None:
+            self._reloading = self._loop.call_later(0.0, self._reload)
+
     def _reload(self) -> None:
-        if not self._is_stale or self._reloading is not None:
+        self._is_stale, self._reloads = False, self._reloads + 1
+        number = -self._reloads  # the core's resources have positive numbers
+        self._reloading = self._loop.call_later(
+            RELOAD_TIMEOUT, partial(self._on_event, Exited(number, 1, "it timed out"))
+        )
+        self._run(Spawn(number, "", ("systemctl", "daemon-reload"), {"LC_ALL": "C"}), self._on_event)
+
+    def _on_event(self, event: Event) -> None:
+        if not isinstance(event, Exited) or event.resource != -self._reloads or self._reloading is None:
             return
-
-        def done(status: int, output: str) -> None:
-            if self._reloading is not timer:
-                return
-            timer.cancel()
-            self._reloading = None
-            if status:
-                self._report(f"systemctl daemon-reload failed: {output.strip()}")
-            else:
-                self._has_failed = False
-            self._reload()
+        self._reloading.cancel()
+        self._reloading, self._reloads = None, self._reloads + 1
+        if event.status:
+            self._report(f"systemctl daemon-reload failed: {event.output}")
+        else:
+            self._has_failed = False
+        self._reload_soon()
+        if not self.is_pending or event.status:
             self._on_reloaded()
-
-        self._is_stale = False
-        self._reloading = timer = self._loop.call_later(RELOAD_TIMEOUT, lambda: done(1, "it timed out"))
-        self._run(("systemctl", "daemon-reload"), done)
 
     def _report(self, problem: str) -> None:
         if not self._has_failed:
             self._log(f"{problem}. systemd may restart services, or stop them in the wrong order at shutdown")
         self._has_failed = True
-
-
-def _first_of_each_component(requests: Iterable[Request]) -> Iterable[Request]:
-    first: dict[str, Request] = {}
-    for request in requests:
-        if isinstance(request, Run | Stop):
-            first.setdefault(request.component, request)
-    return first.values()
-
-
-def mount_unit(directory: str) -> str:
-    """Return the name of the unit that systemd gives a mount point, as `systemd-escape --path` does."""
-    path = os.fsencode(os.path.realpath(directory)).strip(b"/")
-    name = "".join(
-        "-" if byte == ord("/") else chr(byte) if byte in _PLAIN else f"\\x{byte:02x}" for byte in path
-    )
-    return ("\\x2e" + name[1:] if name.startswith(".") else name or "-") + ".mount"

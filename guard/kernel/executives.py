@@ -11,11 +11,12 @@ import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from aisexec_guard.codec import decode_request, encode
-from aisexec_guard.loop import Loop
-from aisexec_guard.processes import process_info
+from aisexec_guard.core.events import Connected, Disconnected, Event
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.processes import parent_of
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
 
 SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
@@ -37,7 +38,7 @@ class Channel:
         closed: Callable[[], object],
     ) -> None:
         self._loop = loop
-        self._socket = sock
+        self.socket = sock
         self._handle = handle
         self._closed = closed
         self._incoming = b""
@@ -52,11 +53,17 @@ class Channel:
         if not self._blocked:
             self._flush()
 
+    def buffers(self) -> list[str]:
+        return [self._incoming.hex(), self._send_buffer.hex()]
+
+    def resume(self, buffers: list[str]) -> None:
+        self._incoming, self._send_buffer = bytes.fromhex(buffers[0]), bytearray.fromhex(buffers[1])
+
     def _flush(self) -> None:
         self._blocked = False
         try:
             while self._send_buffer:
-                del self._send_buffer[: self._socket.send(self._send_buffer)]
+                del self._send_buffer[: self.socket.send(self._send_buffer)]
         except BlockingIOError:
             if len(self._send_buffer) > SEND_BUFFER_MAX:
                 self.close()
@@ -67,11 +74,11 @@ class Channel:
             # The executive has gone. Its last requests still count, so `_receive` closes at their end.
             self._send_buffer.clear()
             with suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RD)
+                self.socket.shutdown(socket.SHUT_RD)
 
     def _receive(self) -> None:
         try:
-            data = self._socket.recv(LINE_MAX)
+            data = self.socket.recv(LINE_MAX)
         except BlockingIOError:
             return
         except OSError:
@@ -88,57 +95,72 @@ class Channel:
 
     def close(self) -> None:
         """Close the connection if it is open, and call the `closed` callback."""
-        if self._socket.fileno() >= 0:
-            self._loop.forget(self._socket.fileno())
-            self._socket.close()
+        if self.socket.fileno() >= 0:
+            self._loop.forget(self.socket.fileno())
+            self.socket.close()
             self._closed()
 
 
 class Executives:
     """Listens for executives and serves one at a time. A new connection replaces the current one."""
 
-    def __init__(
-        self,
-        loop: Loop,
-        record: Path,
-        handle: Callable[[Request], object],
-        on_connect: Callable[[], object],
-        on_disconnect: Callable[[], object],
-    ) -> None:
-        """Start listening. `on_connect` and `on_disconnect` are called as executives come and go."""
+    def __init__(self, loop: Loop, record: Path, emit: Callable[[Event], object]) -> None:
         self._loop = loop
-        self._path = path = record.with_suffix(SOCKET_SUFFIX)
-        self._handle = handle
-        self._on_connect = on_connect
-        self._on_disconnect = on_disconnect
+        self._path = record.with_suffix(SOCKET_SUFFIX)
+        self._emit = emit
         self._channel: Channel | None = None
         self._listener: socket.socket | None = None
+        self._is_new = 0
+        """The number of connections that the core has not learnt of yet."""
+        self.pid = 0
+        """The process of the connected executive, or 0."""
+
+    def listen(self) -> None:
         with suppress(OSError):  # without a listener, services cannot survive a restart of the executive
-            path.unlink(missing_ok=True)
-            self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+            self._path.unlink(missing_ok=True)
+            listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             before = os.umask(0o177)
             try:
-                with _address(path) as address:
-                    self._listener.bind(address)
+                with _address(self._path) as address:
+                    listener.bind(address)
             finally:
                 os.umask(before)
-            self._listener.listen()
-            loop.watch(self._listener.fileno(), self._accept)
+            listener.listen()
+            self._watch(listener)
 
-    @property
-    def is_connected(self) -> bool:
-        return self._channel is not None
+    def _watch(self, listener: socket.socket) -> None:
+        self._listener = listener
+        listener.setblocking(False)
+        self._loop.watch(listener.fileno(), self._accept)
 
-    def attach(self, sock: socket.socket) -> None:
+    def attach(self, sock: socket.socket) -> Channel:
         """Serve the executive on this socket, and close any previous connection."""
         if self._channel is not None:
             self._channel.close()
-        self._channel = Channel(self._loop, sock, self._handle, self._closed)
+        self._channel, self.pid = Channel(self._loop, sock, self._emit, self._closed), credentials(sock)[0]
+        return self._channel
 
     def send(self, report: Report) -> None:
         """Send a report, or drop it if no executive is connected. The next one gets the inventory."""
-        if self._channel is not None:
+        if self._channel is not None and not self._is_new:
             self._channel.send(report)
+
+    def on_connected(self) -> None:
+        """Note that the core knows of the newest executive. Earlier reports were for its predecessor."""
+        self._is_new -= 1
+
+    def snapshot(self) -> dict[str, Any]:
+        channel = self._channel
+        if channel is None:
+            raise OSError(0, "the daemon has exited")
+        listener = -1 if self._listener is None else self._listener.fileno()
+        return {"descriptors": [channel.socket.fileno(), listener], "buffers": channel.buffers()}
+
+    def resume(self, snapshot: dict[str, Any]) -> None:
+        channel, listener = snapshot["descriptors"]
+        self.attach(socket.socket(fileno=channel)).resume(snapshot["buffers"])
+        if listener >= 0:
+            self._watch(socket.socket(fileno=listener))
 
     def close(self) -> None:
         """Remove the listening socket's file, so that no further executive can connect."""
@@ -146,8 +168,8 @@ class Executives:
             self._path.unlink(missing_ok=True)
 
     def _closed(self) -> None:
-        self._channel = None
-        self._on_disconnect()
+        self._channel, self.pid = None, 0
+        self._emit(Disconnected())
 
     def _accept(self) -> None:
         assert self._listener is not None
@@ -159,7 +181,8 @@ class Executives:
             sock.close()
             return
         self.attach(sock)
-        self._on_connect()
+        self._is_new += 1
+        self._emit(Connected())
 
 
 def credentials(sock: socket.socket) -> tuple[int, int, int]:
@@ -176,8 +199,8 @@ def find_guard(record: Path) -> tuple[socket.socket, int] | None:
     with suppress(OSError), _address(record.with_suffix(SOCKET_SUFFIX)) as address:
         sock.connect(address)
         process, user, _ = credentials(sock)
-        if user in (0, os.geteuid()) and (guard := process_info(process)) is not None:
-            return sock, guard.parent
+        if user in (0, os.geteuid()) and (parent := parent_of(process)):
+            return sock, parent
     sock.close()
     return None
 

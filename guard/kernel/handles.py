@@ -6,7 +6,6 @@ import errno
 import os
 import select
 import time
-from contextlib import suppress
 from typing import Final
 
 from aisexec_guard._linux import pidfd_open, pidfd_send_signal
@@ -47,13 +46,16 @@ class ProcessHandle:
             time.sleep(EXIT_POLL_INTERVAL)
         return True
 
-    def send_signal(self, number: int) -> None:
-        """Send a signal to the process if it is still running."""
-        with suppress(ProcessLookupError):
+    def send_signal(self, number: int) -> bool:
+        """Send a signal to the process if it is still running. Return False if that is not permitted."""
+        try:
             if self.is_pidfd:
                 pidfd_send_signal(self.fd, number)
             elif self._is_running():
                 os.kill(self.pid, number)
+        except (ProcessLookupError, PermissionError) as error:
+            return isinstance(error, ProcessLookupError)
+        return True
 
     def close(self) -> None:
         os.close(self.fd)

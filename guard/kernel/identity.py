@@ -6,21 +6,11 @@ import grp
 import os
 import pwd
 import resource
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-
-class Identity(NamedTuple):
-    """The execution settings of a program. The fields are those of `protocol.Run`."""
-
-    user: str = ""
-    directory: str = "/"
-    limits: Mapping[str, Sequence[int]] = {}
-    input: str = ""
-
-
-AS_GUARD: Final = Identity()
+from aisexec_guard.core.effects import Identity
 
 
 class NotPreparedError(Exception):

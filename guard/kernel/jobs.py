@@ -1,95 +1,235 @@
-"""A program that the guard has started."""
+"""The programs that the guard has started, each below its own shim, and those of a crashed guard."""
 
 from __future__ import annotations
 
 import os
-import select
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
 
-from aisexec_guard.child import start_child
-from aisexec_guard.groups import Group
-from aisexec_guard.identity import AS_GUARD, Identity
-from aisexec_guard.loop import Loop, Timer
-from aisexec_guard.output import Output
-from aisexec_guard.secrets import secrets_in
-from aisexec_guard.system_log import SystemLog
-from aisexec_guard.trees import Tree
+from aisexec_guard.core.effects import Spawn
+from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed, ProcessesSeen
+from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.child import STATUS, open_shim, start_child
+from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.output import Output
+from aisexec_guard.kernel.processes import (
+    KILL_INTERVAL,
+    children_lister,
+    describe,
+    parent_of,
+    reap_children,
+)
+from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.kernel.secrets import secrets_in
+from aisexec_guard.kernel.trees import Tree
+from aisexec_guard.protocol import Notice
 
-Completed = Callable[[int, bool, str], object]
-"""A callback for a finished command: exit status, whether it timed out, and its output or start error."""
+Emit = Callable[[Event], object]
+
+STATUSES_AT_ONCE: Final = 8192
+"""As many reports of a shim as a pipe holds."""
 
 
 class Job(Tree):
-    """A started program and all its descendants, tracked until the last of them has exited."""
+    """One program and all its descendants."""
 
-    def __init__(
-        self,
-        loop: Loop,
-        component: str,
-        argv: Sequence[str],
-        env: Mapping[str, str],
-        group: Group,
-        log: SystemLog | None = None,
-        identity: Identity = AS_GUARD,
-    ) -> None:
-        """Start the program, and send its output to `log` if given. Raises OSError if the fork fails."""
-        super().__init__(loop, group)
-        self.number = group.number
-        self.component = component
-        self.leased = True
-        self.changes_component = False
-        """True for a command that starts or promotes something, as opposed to a check or a service."""
-        self.status: int | None = None
-        """The main process's exit status, or the negated number of the fatal signal; None while it runs."""
-        self.error = ""
-        """The reason why the program could not be executed, or ""."""
-        self.on_exec: Callable[[], object] = lambda: None
-        """Called once it is known whether the program could be executed."""
-        self.on_exit: Callable[[], object] = lambda: None
-        """Called when the main process has exited."""
-        self.deadline: Timer | None = None
-        """The timer that kills the job when its timeout expires."""
-        self.output = Output(loop, log, secrets_in(env))
-        try:
-            self.pid, self._error_pipe = start_child(argv, env, group, self.output.writer, identity)
-        except OSError:
-            self.output.close()
-            raise
-        finally:
-            self.output.started()
-        loop.watch(self._error_pipe, self._read_exec_result)
+    def __init__(self, loop: Loop, emit: Emit, resource: int, shim: int, cgroup: str, output: Output) -> None:
+        super().__init__(loop, shim, cgroup)
+        self._emit = emit
+        self.resource = resource
+        self.output = output
+        self.pid = 0
+        """The main process. It is 0 until the shim has named it, and -1 once it has exited."""
+        self.on_reaped: Callable[[int, int], object] = lambda pid, status: None
+        self.errors = self.statuses = -1
+        """The pipes with the result of exec(2) and with the exit statuses, or -1 once they are closed."""
 
-    def mute(self) -> None:
-        """Disable the `on_exec` and `on_exit` callbacks. The `when_empty` callbacks still run."""
-        self.on_exec = self.on_exit = lambda: None
+    def listen(self, errors: int, statuses: int) -> None:
+        self.errors, self.statuses = errors, statuses
+        for fd in (one for one in (errors, statuses) if one >= 0):
+            os.set_blocking(fd, False)
+            self._loop.watch(fd, self.poll)
 
-    @property
-    def is_before_exec(self) -> bool:
-        """True while the process has neither executed its program nor failed to."""
-        if self._error_pipe < 0:
-            return False
-        result = select.poll()  # the loop may not have noticed it yet
-        result.register(self._error_pipe, select.POLLIN)
-        return not result.poll(0)
+    def poll(self) -> None:
+        """Emit the events that are waiting in the pipes."""
+        with suppress(BlockingIOError):
+            if self.errors >= 0:
+                problem = os.read(self.errors, 4096).decode("utf-8", "replace")
+                self.errors = self._close(self.errors)
+                self._emit(Executed(self.resource, problem))
+            if self.statuses >= 0:
+                data = os.read(self.statuses, STATUSES_AT_ONCE * STATUS.size)
+                for pid, status in STATUS.iter_unpack(data):
+                    self._on_status(pid, status)
+                if not data:
+                    self.statuses = self._close(self.statuses)
+                    if self.pid >= 0:  # the shim has died, and the kernel has killed the program
+                        self._on_exit(KILLED if self.pid else NOT_EXECUTED)
 
-    def on_reaped(self, status: int) -> None:
-        """Record the main process's exit status and call `on_exit`."""
-        self._read_exec_result()
-        self.status = status
-        if self.deadline is not None:
-            self.deadline.cancel()
-        self.on_exit()
+    def _on_status(self, pid: int, status: int) -> None:
+        if not self.pid:
+            self.pid = pid
+            return
+        self.on_reaped(pid, status)
+        if pid == self.pid:
+            self._on_exit(status)
 
-    def close(self) -> None:
-        super().close()
+    def _on_exit(self, status: int) -> None:
+        self.pid = -1
+        self._emit(Exited(self.resource, status, self.output.text()))
+
+    def _close(self, fd: int) -> int:
+        self._loop.forget(fd)
+        os.close(fd)
+        return -1
+
+    def finish(self) -> None:
+        """Release what the job has used, because its last process has exited."""
+        self.close()
+        self.poll()
+        self.poll()  # the end of the file
         self.output.text()  # drain the pipe, so that the last lines reach the log
         self.output.close()
+        cgroups.remove(self.cgroup)
+        self._emit(Emptied(self.resource))
 
-    def _read_exec_result(self) -> None:
-        if self._error_pipe < 0:
+
+class Jobs:
+    """Starts programs, and reaps the guard's children."""
+
+    def __init__(self, loop: Loop, emit: Emit, record: RecordFile, cgroup: str) -> None:
+        """`cgroup` is the parent of the programs' cgroups, or empty."""
+        self._loop = loop
+        self._emit = emit
+        self._record = record
+        self._cgroup = cgroup
+        self._prefix = f"{round(1000 * now()):x}"
+        """Keeps this guard's cgroups apart from those of its predecessor."""
+        self._shim = open_shim()
+        self.on_reaped: Callable[[int, int], object] = lambda pid, status: None
+        """Gets the pid and the exit status of each process that a shim has reaped."""
+        self.by_resource: dict[int, Job] = {}
+        self.children: dict[int, Job | None] = {}
+        """The children that the guard has forked: the shims with their jobs, and helpers."""
+        self._orphaned: list[Job] = []
+        """The jobs whose shim was killed. Their processes are now among the guard's other children."""
+        self._leftovers: dict[int, list[str]] = {}
+        """The cgroups of an earlier guard, by the resource that has adopted them."""
+
+    def spawn(self, effect: Spawn, emit: Emit | None = None) -> None:
+        """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
+        emit = emit or self._emit
+        cgroup = self._cgroup and f"{self._cgroup}/{self._prefix}.{effect.resource}"
+        try:
+            output, writer = Output.open(self._loop, effect.log, secrets_in(effect.env))
+            try:
+                shim, errors, statuses = start_child(
+                    effect, cgroup, writer, self._shim, self._record.shim_lock
+                )
+            finally:
+                os.close(writer)  # after a failure, the output closes itself at the end of the file
+        except OSError as error:
+            end_at_once(emit, effect.resource, NOT_EXECUTED, str(error.strerror))
             return
-        self.error = os.read(self._error_pipe, 4096).decode("utf-8", "replace")
-        self.loop.forget(self._error_pipe)
-        os.close(self._error_pipe)
-        self._error_pipe = -1
-        self.on_exec()
+        self._add(Job(self._loop, emit, effect.resource, shim, cgroup, output)).listen(errors, statuses)
+
+    def _add(self, job: Job) -> Job:
+        self.by_resource[job.resource] = self.children[job.root] = job
+        job.on_reaped = self.on_reaped
+        return job
+
+    def look(self, resource: int) -> None:
+        if (job := self.by_resource.get(resource)) is not None:
+            job.poll()
+            self._emit(ProcessesSeen(resource, job.output.text(), job.names()))
+        else:
+            left = (pid for one in self._leftovers.get(resource, ()) for pid in cgroups.pids_in(one))
+            self._emit(ProcessesSeen(resource, "", describe(left) or "the children of aisexec-shim"))
+
+    def will_report(self, pid: int) -> bool:
+        """Return True if `on_reaped` has yet to get a process that has exited."""
+        if self.children.get(parent_of(pid)) is not None:
+            return True
+        for job in list(self.by_resource.values()):
+            job.poll()
+        return False
+
+    def reap(self) -> None:
+        for pid, status in reap_children()[0].items():
+            if (job := self.children.pop(pid, None)) is None:
+                continue
+            if status:
+                job.root, job.excluded = os.getpid(), self.children
+                self._orphaned.append(job)
+                job.kill()
+                if os.WIFSIGNALED(status):
+                    self._emit(
+                        Observed(Notice(f"aisexec-shim (process {pid}) was killed; killing its processes"))
+                    )
+            else:
+                self._finish(job)
+        if self._orphaned and not self._has_orphans():
+            while self._orphaned:
+                self._finish(self._orphaned.pop())
+
+    def _has_orphans(self) -> bool:
+        return any(pid not in self.children for pid in children_lister()(os.getpid()))
+
+    def _finish(self, job: Job) -> None:
+        del self.by_resource[job.resource]
+        job.finish()
+
+    def adopt_leftovers(self, resource: int) -> None:
+        directories = []
+        with suppress(OSError):
+            directories = (
+                [one.path for one in os.scandir(self._cgroup) if one.is_dir()] if self._cgroup else []
+            )
+        self._leftovers[resource] = directories
+        if count := sum(len(cgroups.pids_in(one)) for one in directories):
+            self._emit(Observed(Notice(f"Killed processes left by an earlier guard: {count}")))
+
+    def kill(self, resource: int) -> None:
+        if resource in self.by_resource:
+            self.by_resource[resource].kill()
+        elif (directories := self._leftovers.get(resource)) is not None:
+            # The shims of a crashed guard kill their own processes.
+            for one in directories:
+                cgroups.kill(one)
+            if self._record.has_earlier_shims or any(map(cgroups.is_populated, directories)):
+                self._loop.call_later(KILL_INTERVAL, lambda: self.kill(resource))
+                return
+            for one in self._leftovers.pop(resource):
+                cgroups.remove(one)
+            self._emit(Emptied(resource))
+
+    def snapshot(self) -> list[dict[str, Any]]:
+        """Return the core's jobs for `resume`, with the descriptors that must stay open."""
+        jobs = (one for one in self.by_resource.values() if one.resource > 0)
+        return [
+            {
+                "resource": one.resource, "shim": one.root, "pid": one.pid, "cgroup": one.cgroup,
+                "output": one.output.snapshot(), "descriptors": [one.errors, one.statuses, one.output.fd],
+            }
+            for one in jobs
+        ]  # fmt: skip
+
+    def resume(self, snapshot: list[dict[str, Any]]) -> None:
+        for one in snapshot:
+            errors, statuses, fd = one["descriptors"]
+            output = Output.resume(self._loop, fd, one["output"])
+            job = self._add(Job(self._loop, self._emit, one["resource"], one["shim"], one["cgroup"], output))
+            job.pid = one["pid"]
+            job.listen(errors, statuses)
+
+    @property
+    def has_orphaned(self) -> bool:
+        return bool(self._orphaned)
+
+
+def end_at_once(emit: Emit, resource: int, status: int, problem: str) -> None:
+    """Emit the events of a program that has never had a process."""
+    for event in (Executed(resource, problem), Exited(resource, status), Emptied(resource)):
+        emit(event)

@@ -6,9 +6,9 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
-from aisexec_guard.addresses import Addresses
-from aisexec_guard.loop import Loop
-from aisexec_guard.netlink import Assigned, Link, Netlink, open_events
+from aisexec_guard.kernel.addresses import Addresses
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.netlink import Assigned, Link, Netlink, open_events
 from aisexec_guard.protocol import Report, Unwatch, Watched, WatchLink
 
 EVENTS_AT_ONCE_MAX = 256
@@ -25,21 +25,18 @@ class Links:
         self._addresses = addresses
         self._send = send
         self._netlink = Netlink()
-        self._watched: dict[int, tuple[WatchLink, str]] = {}
-        """Each request, with the problem that was last reported for it."""
+        self._watched: dict[int, tuple[WatchLink, str | None]] = {}
+        """Each request, with the problem that was last reported for it, if that is known."""
         self._events = open_events()
         loop.watch(self._events.fileno(), self._on_events)
 
-    def add(self, request: WatchLink) -> None:
-        self._watched[request.number] = request, ""
+    def add(self, request: WatchLink, *, is_repeated: bool = False) -> None:
+        self._watched[request.number] = request, None if is_repeated else ""
         with suppress(OSError):  # the next event tries again
             self._report(request.number, self._netlink.links(), self._netlink.assigned())
 
     def remove(self, request: Unwatch) -> None:
         self._watched.pop(request.number, None)
-
-    def clear(self) -> None:
-        self._watched.clear()
 
     def _on_events(self) -> None:
         for _ in range(EVENTS_AT_ONCE_MAX):

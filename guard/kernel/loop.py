@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import heapq
+import os
 import select
+import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from math import inf
 from typing import Final
 
 LONGEST_SLEEP: Final = 0.25
@@ -14,8 +18,6 @@ PAUSE_MIN: Final = 1.0
 """A gap of this many seconds between two iterations, while timers are set, counts as a pause."""
 SUSPEND_MIN: Final = 0.1
 """The seconds by which CLOCK_BOOTTIME must outrun CLOCK_MONOTONIC to show a system suspend."""
-READERS_MAX: Final = 64
-"""The most descriptors served in one iteration before the timers run."""
 
 
 def now() -> float:
@@ -44,6 +46,7 @@ class Loop:
         self._epoll = select.epoll()
         self._readers: dict[int, Callable[[], object]] = {}
         self._timers: list[Timer] = []
+        self._signals = -1
         self._seen = now(), time.monotonic()
         self._resumed_at = float("-inf")
 
@@ -80,20 +83,33 @@ class Loop:
     def call_later(self, seconds: float, callback: Callable[[], object]) -> Timer:
         return self.call_at(now() + seconds, callback)
 
-    def run_once(self) -> None:
-        """Wait for events, then run the callbacks of ready descriptors and due timers."""
-        for fd, _ in self._epoll.poll(self._poll_timeout(), READERS_MAX):
+    def catch_signals(self, numbers: Iterable[int], on_signals: Callable[[bytes], object]) -> None:
+        """Catch the given signals, and call `on_signals` with the numbers that were received."""
+        self._signals, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        for number in numbers:
+            signal.signal(number, lambda *_: None)
+        signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
+        self.watch(self._signals, lambda: on_signals(self.take_signals()))
+
+    def take_signals(self) -> bytes:
+        """Return the numbers of the caught signals that have not been handled yet."""
+        with suppress(BlockingIOError):
+            return os.read(self._signals, 65536)
+        return b""
+
+    def run_once(self, until: float = inf) -> None:
+        """Wait for events until that time at most, then run the callbacks of ready descriptors and timers."""
+        for fd, _ in self._epoll.poll(self._poll_timeout(until)):
             if (reader := self._readers.get(fd)) is not None:
                 reader()
         self._look_for_pause()
         self._run_timers()
 
-    def _poll_timeout(self) -> float | None:
+    def _poll_timeout(self, until: float) -> float | None:
         while self._timers and self._timers[0].callback is None:
             heapq.heappop(self._timers)
-        if not self._timers:
-            return None
-        return min(max(0.0, self._timers[0].when - now()), LONGEST_SLEEP)
+        until = min(until, self._timers[0].when) if self._timers else until
+        return None if until == inf else min(max(0.0, until - now()), LONGEST_SLEEP)
 
     def _run_timers(self) -> None:
         """Run the due timers. Timers that they schedule without delay run after the next poll."""

@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aisexec_guard.loop import Loop, Timer
-from aisexec_guard.netlink import Link
+from aisexec_guard.kernel.loop import Loop, Timer
+from aisexec_guard.kernel.netlink import Link
 
 ETH_P_ARP: Final = 0x0806
 ETH_P_IPV6: Final = 0x86DD

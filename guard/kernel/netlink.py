@@ -21,6 +21,7 @@ NLMSG_ERROR: Final = 2
 NLMSG_DONE: Final = 3
 NLM_F_REQUEST: Final = 0x001
 NLM_F_ACK: Final = 0x004
+NLM_F_DUMP_INTR: Final = 0x010
 NLM_F_REPLACE: Final = 0x100
 NLM_F_DUMP: Final = 0x300
 NLM_F_CREATE: Final = 0x400
@@ -76,6 +77,8 @@ _LIFETIMES = struct.Struct("=4I")
 
 ROUTE_METRIC: Final = 4096
 """The metric of added routes. It tells them from the node's own routes, and lets those take precedence."""
+DUMP_ATTEMPTS: Final = 20
+"""Attempts to get a dump that no change has interrupted. An interrupted one can lack entries."""
 REPLY_TIMEOUT: Final = 2.0
 """Socket timeout in seconds. It is only a safeguard, as the kernel replies synchronously."""
 
@@ -149,13 +152,13 @@ class Netlink:
         payload = _ADDRESS.pack(socket.AF_UNSPEC, 0, 0, 0, 0)
         return [
             _parse_address(body)
-            for kind, body in self._request(RTM_GETADDR, NLM_F_DUMP, payload)
+            for kind, body in self._dump(RTM_GETADDR, payload)
             if kind == RTM_NEWADDR
         ]
 
     def links(self) -> list[Link]:
         """Return all network devices. Raises OSError."""
-        answers = self._request(RTM_GETLINK, NLM_F_DUMP, _LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
+        answers = self._dump(RTM_GETLINK, _LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
         return [_parse_link(body) for kind, body in answers if kind == RTM_NEWLINK]
 
     def assign(self, address: Assigned, seconds: int) -> None:
@@ -189,28 +192,38 @@ class Netlink:
             if error.errno not in (errno.ESRCH, errno.ENODEV):
                 raise
 
+    def _dump(self, kind: int, payload: bytes) -> list[tuple[int, bytes]]:
+        for _ in range(DUMP_ATTEMPTS - 1):
+            with suppress(InterruptedError):
+                return self._request(kind, NLM_F_DUMP, payload)
+        return self._request(kind, NLM_F_DUMP, payload)
+
     def _request(self, kind: int, flags: int, payload: bytes) -> list[tuple[int, bytes]]:
         self._serial += 1
         length = _HEADER.size + len(payload)
         self._socket.send(_HEADER.pack(length, kind, flags | NLM_F_REQUEST, self._serial, 0) + payload)
         answers: list[tuple[int, bytes]] = []
+        is_interrupted = False
         while True:
-            for answer, serial, body in _messages(self._socket.recv(65536)):
+            for answer, answer_flags, serial, body in _messages(self._socket.recv(65536)):
                 if serial != self._serial:
                     continue  # a late reply to an abandoned request
+                is_interrupted |= bool(answer_flags & NLM_F_DUMP_INTR)
                 if answer == NLMSG_ERROR:
                     (error,) = struct.unpack_from("=i", body)
                     if error:
                         raise OSError(-error, os.strerror(-error))
+                if answer == NLMSG_DONE and is_interrupted:
+                    raise InterruptedError(errno.EINTR, "the network's configuration keeps changing")
                 if answer in (NLMSG_ERROR, NLMSG_DONE):
                     return answers
                 answers.append((answer, body))
 
 
-def _messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
+def _messages(data: bytes) -> Iterator[tuple[int, int, int, bytes]]:
     while len(data) >= _HEADER.size:
-        length, kind, _, serial, _ = _HEADER.unpack_from(data)
-        yield kind, serial, data[_HEADER.size : length]
+        length, kind, flags, serial, _ = _HEADER.unpack_from(data)
+        yield kind, flags, serial, data[_HEADER.size : length]
         data = data[_aligned(length) :]
 
 

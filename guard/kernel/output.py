@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
-from aisexec_guard.loop import Loop
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.secrets import SecretFilter
+from aisexec_guard.kernel.system_log import SystemLog
 from aisexec_guard.protocol import OUTPUT_MAX
-from aisexec_guard.secrets import SecretFilter
-from aisexec_guard.system_log import SystemLog
 
 CHUNK: Final = 64 * 1024
 """Bytes read at once, which is the default capacity of a pipe."""
@@ -20,19 +20,42 @@ THROTTLE_DELAY: Final = 0.01
 class Output:
     """Reads a program's output pipe until EOF, and keeps the last OUTPUT_MAX bytes without the secrets."""
 
-    def __init__(self, loop: Loop, log: SystemLog | None = None, secrets: Iterable[str] = ()) -> None:
+    def __init__(self, loop: Loop, fd: int, log: str = "", secrets: Iterable[str] = ()) -> None:
+        """Read from `fd`, unless that is -1. The lines also go to the system log if `log` is a tag."""
         self._loop = loop
-        self._log = log
-        self._filter = SecretFilter(secrets)
-        self._fd, self.writer = os.pipe()
-        os.set_blocking(self._fd, False)
+        self._settings = log, list(secrets)
+        self._log = SystemLog(log) if log and fd >= 0 else None
+        self._filter = SecretFilter(self._settings[1])
+        self.fd = fd
         self._tail = b""
         self._truncated = False
-        loop.watch(self._fd, self._read)
+        if fd >= 0:
+            os.set_blocking(fd, False)
+            loop.watch(fd, self._read)
 
-    def started(self) -> None:
-        """Close the guard's copy of the pipe's write end, once the program has inherited it."""
-        os.close(self.writer)
+    @classmethod
+    def open(cls, loop: Loop, log: str = "", secrets: Iterable[str] = ()) -> tuple[Output, int]:
+        """Return a new output, and the write end of its pipe. Raises OSError."""
+        reader, writer = os.pipe()
+        try:
+            return cls(loop, reader, log, secrets), writer
+        except OSError:
+            os.close(reader)
+            os.close(writer)
+            raise
+
+    def snapshot(self) -> list[Any]:
+        unlogged = b"" if self._log is None else self._log.rest
+        return [*self._settings, self._truncated, self._tail.hex(), self._filter.held.hex(), unlogged.hex()]
+
+    @classmethod
+    def resume(cls, loop: Loop, fd: int, snapshot: list[Any]) -> Output:
+        output = cls(loop, fd, *snapshot[:2])
+        output._truncated = snapshot[2]
+        output._tail, output._filter.held, unlogged = map(bytes.fromhex, snapshot[3:6])
+        if output._log is not None:
+            output._log.rest = unlogged
+        return output
 
     def text(self) -> str:
         """Read pending output and return the kept text, without a truncated first line."""
@@ -44,19 +67,19 @@ class Output:
         return tail.decode("utf-8", "replace").rstrip()
 
     def close(self) -> None:
-        if self._fd >= 0:
-            self._loop.forget(self._fd)
-            os.close(self._fd)
-            self._fd = -1
+        if self.fd >= 0:
+            self._loop.forget(self.fd)
+            os.close(self.fd)
+            self.fd = -1
             if self._log is not None:
                 self._log.write(self._filter.rest())
                 self._log.close()
 
     def _read(self) -> None:
-        if self._fd < 0:
+        if self.fd < 0:
             return
         try:
-            data = os.read(self._fd, CHUNK)
+            data = os.read(self.fd, CHUNK)
         except BlockingIOError:
             return
         if not data:
@@ -68,9 +91,9 @@ class Output:
         if self._log is not None:
             self._log.write(shown)
         if len(data) > OUTPUT_MAX:
-            self._loop.forget(self._fd)
+            self._loop.forget(self.fd)
             self._loop.call_later(THROTTLE_DELAY, self._resume)
 
     def _resume(self) -> None:
-        if self._fd >= 0:
-            self._loop.watch(self._fd, self._read)
+        if self.fd >= 0:
+            self._loop.watch(self.fd, self._read)

@@ -1,4 +1,4 @@
-"""Find processes through /proc, and signal them."""
+"""Find processes through /proc, and signal them through handles, so that a reused pid is never hit."""
 
 from __future__ import annotations
 
@@ -6,19 +6,22 @@ import os
 import signal
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
-from typing import Final, NamedTuple
+from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final
+
+from aisexec_guard.kernel.handles import ProcessHandle
 
 KILL_INTERVAL: Final = 0.02
 """Seconds between rounds of SIGKILL while processes remain."""
+NAMES_MAX: Final = 5
+"""The most processes that an error text names."""
 
 
-class Process(NamedTuple):
-    """The parent and the session of a live process."""
-
-    parent: int
-    session: int
+def read(path: str) -> bytes:
+    """Return the contents of a file in /proc or in a cgroup. Raises OSError."""
+    with open(path, "rb", 0) as file:
+        return file.read()
 
 
 def all_processes() -> Iterator[int]:
@@ -26,22 +29,35 @@ def all_processes() -> Iterator[int]:
     return (int(name) for name in os.listdir("/proc") if name.isdigit())
 
 
-def process_info(pid: int) -> Process | None:
-    """Return a process's parent and session, or None if it has exited."""
-    with suppress(OSError, ValueError):
-        state, parent, _, session = read(f"/proc/{pid}/stat").rpartition(b")")[2].split(None, 4)[:4]
-        return None if state in b"ZX" else Process(int(parent), int(session))
-    return None
+def parent_of(pid: int) -> int:
+    """Return the id of a process's parent, or 0 if there is no such process."""
+    with suppress(OSError, ValueError, IndexError):
+        return int(read(f"/proc/{pid}/stat").rpartition(b")")[2].split(None, 2)[1])
+    return 0
 
 
-def read(path: str) -> bytes:
-    """Return the contents of a file in /proc. Raises OSError."""
-    with open(path, "rb", 0) as file:
-        return file.read()
+def describe(pids: Iterable[int]) -> str:
+    """Return the names and ids of the first NAMES_MAX processes."""
+    names: list[str] = []
+    for pid in pids:
+        with suppress(OSError):
+            names.append(f"{read(f'/proc/{pid}/comm').decode('utf-8', 'replace').strip()} (process {pid})")
+        if len(names) == NAMES_MAX:
+            break
+    return ", ".join(names)
 
 
-def children(pid: int) -> list[int]:
-    """Return the children of all threads of a process. The list can miss one while others are exiting."""
+def children_lister() -> Callable[[int], list[int]]:
+    """Return a function that lists a process's children. It can miss one while others are exiting."""
+    if os.path.exists("/proc/thread-self/children"):
+        return _children
+    table = defaultdict(list)  # the kernel lacks CONFIG_PROC_CHILDREN
+    for pid in all_processes():
+        table[parent_of(pid)].append(pid)
+    return lambda pid: table.pop(pid, [])
+
+
+def _children(pid: int) -> list[int]:
     found: list[int] = []
     with suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
@@ -50,53 +66,61 @@ def children(pid: int) -> list[int]:
     return found
 
 
-def descendants(pids: Iterable[int]) -> list[int]:
-    """Return the processes' descendants, parents first, so that killing in order prevents respawning."""
-    children_of = children if os.path.exists("/proc/thread-self/children") else _children_by_parent()
-    found: list[int] = []
-    generation = list(pids)
-    while generation := [child for parent in generation for child in children_of(parent)]:
-        found += generation
-    return found
+@contextmanager
+def descendants(root: int, excluded: Container[int] = ()) -> Iterator[list[ProcessHandle]]:
+    """Yield the descendants of a subreaper, parents first, so that killing in order prevents respawning.
 
-
-def _children_by_parent() -> Callable[[int], list[int]]:
-    """Return a function that lists a process's children, for kernels without CONFIG_PROC_CHILDREN."""
-    table = defaultdict(list)
-    for pid in all_processes():
-        if (process := process_info(pid)) is not None:
-            table[process.parent].append(pid)
-    return lambda pid: table.pop(pid, [])
-
-
-def send_signal(pid: int, number: int) -> None:
-    """Send a signal, and ignore a process that has exited or may not be signalled."""
-    with suppress(ProcessLookupError, PermissionError):
-        os.kill(pid, number)
-
-
-def may_signal(pid: int) -> bool:
-    """Return False if this process lacks the permission to signal `pid`."""
+    `root` must be this process or its unreaped child. The trees of the `excluded` processes are left out.
+    """
+    children_of, generation = children_lister(), [root]
+    found: dict[int, ProcessHandle] = {}
     try:
-        os.kill(pid, 0)
-    except PermissionError:
-        return False
-    except ProcessLookupError:
-        pass
-    return True
+        while pids := [one for parent in generation for one in children_of(parent) if one not in found]:
+            generation = []
+            for pid in (one for one in pids if one not in excluded):
+                with suppress(OSError):
+                    handle = ProcessHandle(pid)
+                    # The pid may have been reused before the handle was opened, so ask again whose it is.
+                    parent = parent_of(pid)
+                    if pid not in found and (
+                        parent == root or (parent in found and not found[parent].has_exited())
+                    ):
+                        found[pid] = handle
+                        generation.append(pid)
+                    else:
+                        handle.close()
+        yield list(found.values())
+    finally:
+        for handle in found.values():
+            handle.close()
+
+
+def signal_if(pid: int, number: int, is_meant: Callable[[int], bool]) -> None:
+    """Signal a process if it is the one that is meant. The test runs while a handle pins its identity."""
+    with suppress(OSError):  # a cgroup lists a process of another pid namespace as 0, which is refused
+        handle = ProcessHandle(pid)
+        try:
+            if is_meant(pid):
+                handle.send_signal(number)
+        finally:
+            handle.close()
+
+
+def reap_children() -> tuple[dict[int, int], bool]:
+    """Return the wait status of each child that has exited, and whether any child is left."""
+    exited = {}
+    try:
+        while (found := os.waitpid(-1, os.WNOHANG))[0]:
+            exited[found[0]] = found[1]
+    except ChildProcessError:
+        return exited, False
+    return exited, True
 
 
 def kill_descendants() -> None:
     """Kill and reap all descendants, including adopted orphans, until none is left that may be signalled."""
-    while True:
-        found = descendants([os.getpid()])
-        for pid in found:
-            send_signal(pid, signal.SIGKILL)
-        try:
-            while os.waitpid(-1, os.WNOHANG)[0]:
-                pass
-        except ChildProcessError:
-            return
-        if found and not any(map(may_signal, found)):
-            return
+    while reap_children()[1]:
+        with descendants(os.getpid()) as found:
+            if found and not [one for one in found if one.send_signal(signal.SIGKILL)]:
+                return
         time.sleep(KILL_INTERVAL)

@@ -1,6 +1,6 @@
-"""The record file, which lists what the next guard must clean up if this one is killed.
+"""The record file, which lists what the next guard must release if this one is killed, and its locks.
 
-The file is under /run, so a reboot removes it. Its JSON members must stay readable across upgrades.
+The file is under /run, so a reboot removes it, and writing it does not wait for a disk.
 """
 
 from __future__ import annotations
@@ -8,114 +8,65 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import struct
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final
 
-from aisexec_guard.protocol import DECLARED_TIMEOUT
+from aisexec_guard._linux import F_OFD_GETLK, F_OFD_SETLK
+from aisexec_guard.core.record import Json
+from aisexec_guard.kernel.processes import read
 
-T = TypeVar("T")
-
-CLEANUP_TIMEOUT: Final = 10.0
-"""Timeout in seconds for a cleanup command that declares none, if the guard runs it on its own initiative."""
-
-
-class MountPoint(NamedTuple):
-    """A file system that is mounted for a service, or is about to be."""
-
-    directory: str
-    device: str
+_RANGE: Final = struct.Struct("hhqqi4x")
+"""struct flock: type, whence, start, length, pid."""
 
 
-class Record:
-    """The guard's crash recovery state. It is saved on every change, which does not block on a tmpfs."""
+class RecordFile:
+    """One guard at a time holds the lock file's flock(2). The shims of each hold a read lock of fcntl(2)."""
 
-    def __init__(self, path: Path) -> None:
-        """Lock and load the record. This blocks until the previous guard has exited.
-
-        Malformed members and entries are skipped one by one, so that the others are still cleaned up.
-        """
-        self._path = path
-        self._lock = -1
+    def __init__(self, path: Path, locks: list[int] | None = None) -> None:
+        """Block until the previous guard has exited, unless an upgrade has passed on the `locks`."""
+        self.path = path
+        self.lock, self.shim_lock = locks or (-1, -1)
         with suppress(OSError):
-            self._lock = os.open(path.with_suffix(".lock"), os.O_WRONLY | os.O_CREAT, 0o600)
-            fcntl.flock(self._lock, fcntl.LOCK_EX)
-        known = _read(path)
-        self.groups = _member(known, "groups", str, "")
-        """The path of the cgroup that contains the components' processes."""
-        self.addresses = [one for one in _member(known, "addresses", list, []) if isinstance(one, str)]
-        self.cleanups: dict[str, tuple[list[str], dict[str, str]]] = {}
-        """The cleanup command and its environment for each component."""
-        for component, cleanup in _member(known, "endings", dict, {}).items():
-            match cleanup:
-                case [list(argv), dict(env)] if argv and _are_strings([*argv, *env.values()]):
-                    self.cleanups[component] = argv, env
-        last = _member(known, "last", list, [])
-        self.last = [one for one in last if isinstance(one, str) and one in self.cleanups]
-        """The components whose cleanup command runs after everything else has stopped."""
-        points = _member(known, "mounts", list, [])
-        self.mounts = [MountPoint(*one) for one in points if _are_strings(one) and len(one) == 2]
-        """The file systems, in the order in which they were mounted."""
-        self.lease = _member(known, "lease", float, float("-inf"))
-        """The time at which the lease for the mounts expires."""
+            if locks is None:
+                self.lock = os.open(path.with_suffix(".lock"), os.O_WRONLY | os.O_CREAT, 0o600)
+                fcntl.flock(self.lock, fcntl.LOCK_EX)
+                self.shim_lock = os.open(path.with_suffix(".lock"), os.O_RDWR)
+                fcntl.fcntl(self.shim_lock, F_OFD_SETLK, _RANGE.pack(fcntl.F_RDLCK, 0, 0, 0, 0))
 
-    def save(self) -> None:
-        """Replace the record file atomically. Raises OSError."""
-        members = {
-            "groups": self.groups,
-            "addresses": self.addresses,
-            "endings": self.cleanups,
-            "last": self.last,
-            "mounts": self.mounts,
-            "lease": self.lease,
-        }
-        new = self._path.with_suffix(".new")
+    def load(self) -> Json:
+        """Return the record, or an empty one if it is unreadable."""
+        with suppress(OSError, ValueError, RecursionError):
+            if isinstance(record := json.loads(self.path.read_bytes()), dict):
+                return record
+        return {}
+
+    def save(self, record: Json) -> None:
+        """Replace the file atomically. Raises OSError."""
+        new = self.path.with_suffix(".new")
         fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)  # environments may hold passwords
-        with os.fdopen(fd, "w") as file:
-            json.dump(members, file)
-        new.replace(self._path)
+        with os.fdopen(fd, "wb") as file:
+            file.write(json.dumps(record).encode())
+        new.replace(self.path)
 
-    def cleanup_timeout(self, component: str, default: float | None = None) -> float:
-        """Return the seconds that a component's cleanup command may take, or `default` if it declares none.
+    def remove(self) -> None:
+        with suppress(OSError):
+            self.path.unlink()
 
-        An agent plans with the time that it is told: VirtualDomain destroys a guest just before it is over.
-        """
-        declared = self.cleanups[component][1].get(DECLARED_TIMEOUT, "") if component in self.cleanups else ""
-        if declared.isdecimal() and int(declared):
-            return int(declared) / 1000
-        return CLEANUP_TIMEOUT if default is None else default
+    @property
+    def has_earlier_shims(self) -> bool:
+        """True while a shim of an earlier guard runs, which it does for as long as it has a descendant."""
+        with suppress(OSError, ValueError):
+            found = fcntl.fcntl(self.shim_lock, F_OFD_GETLK, _RANGE.pack(fcntl.F_WRLCK, 0, 0, 0, 0))
+            return bool(_RANGE.unpack(found)[0] != fcntl.F_UNLCK)
+        return False
 
     @property
     def has_waiter(self) -> bool:
         """True if /proc/locks shows that another guard is waiting for the record's lock."""
         with suppress(OSError):
-            lock = os.fstat(self._lock)
-            place = f"{os.major(lock.st_dev):02x}:{os.minor(lock.st_dev):02x}:{lock.st_ino}"
-            lines = Path("/proc/locks").read_text().splitlines()
-            return any("->" in line and place in line.split() for line in lines)
+            lock = os.fstat(self.lock)
+            place = f"{os.major(lock.st_dev):02x}:{os.minor(lock.st_dev):02x}:{lock.st_ino}".encode()
+            return any(b"->" in line and place in line.split() for line in read("/proc/locks").split(b"\n"))
         return False
-
-    @property
-    def is_empty(self) -> bool:
-        return not (self.cleanups or self.addresses or self.mounts)
-
-    def remove(self) -> None:
-        with suppress(OSError):
-            self._path.unlink()
-
-
-def _read(path: Path) -> object:
-    """Return the file's JSON value with all numbers as floats, or None if it is unreadable."""
-    with suppress(OSError, ValueError, RecursionError):
-        return json.loads(path.read_bytes(), parse_int=float)
-    return None
-
-
-def _member(known: object, name: str, kind: type[T], default: T) -> T:
-    """Return a member of the JSON object `known`, or `default` if it is missing or of another type."""
-    value = known.get(name) if isinstance(known, dict) else None
-    return value if isinstance(value, kind) else default
-
-
-def _are_strings(values: object) -> bool:
-    return isinstance(values, list) and all(isinstance(value, str) for value in values)

@@ -31,14 +31,14 @@ class SecretFilter:
         longest_first = sorted(lines, key=len, reverse=True)
         self._pattern = re.compile(b"|".join(map(re.escape, longest_first))) if lines else None
         self._longest = max(map(len, lines), default=0)
-        self._held = b""
+        self.held = b""
         """The end of an unfinished line, where a secret may begin."""
 
     def feed(self, data: bytes) -> bytes:
         """Take the next bytes, and return those that may be shown by now."""
         if self._pattern is None:
             return data
-        data, parts, position = self._held + data, [], 0
+        data, parts, position = self.held + data, [], 0
         decided = max(data.rfind(b"\n") + 1, len(data) - self._longest + 1)
         for found in self._pattern.finditer(data):
             if found.start() >= decided:
@@ -46,9 +46,9 @@ class SecretFilter:
             parts += [data[position : found.start()], NOT_SHOWN.encode()]
             position = found.end()
         decided = max(decided, position)
-        self._held = data[decided:]
+        self.held = data[decided:]
         return b"".join(parts) + data[position:decided]
 
     def rest(self) -> bytes:
         """Return what `feed` has held back, as it may be shown if nothing follows."""
-        return b"" if self._pattern is None else self._pattern.sub(NOT_SHOWN.encode(), self._held)
+        return b"" if self._pattern is None else self._pattern.sub(NOT_SHOWN.encode(), self.held)

@@ -6,7 +6,7 @@ import socket
 from contextlib import suppress
 from typing import Final
 
-from aisexec_guard.loop import now
+from aisexec_guard.kernel.loop import now
 
 PATH: Final = "/dev/log"
 
@@ -28,15 +28,15 @@ class SystemLog:
         self._path = path
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
         self._socket.setblocking(False)
-        self._rest = b""
+        self.rest = b""
         self._tokens = float(BURST_LINES)
         self._refilled_at = now()
         self._dropped = 0
 
     def write(self, data: bytes) -> None:
         """Log the complete lines in a chunk of output, and buffer the rest."""
-        *lines, rest = (self._rest + data).split(b"\n")
-        self._rest = rest[-LINE_MAX:]
+        *lines, rest = (self.rest + data).split(b"\n")
+        self.rest = rest[-LINE_MAX:]
         moment = now()
         self._tokens = min(BURST_LINES, self._tokens + (moment - self._refilled_at) * LINES_PER_SECOND)
         self._refilled_at = moment
@@ -51,7 +51,7 @@ class SystemLog:
 
     def close(self) -> None:
         """Log any unfinished last line and close the socket."""
-        if self._rest:
+        if self.rest:
             self.write(b"\n")
         self._socket.close()
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from aisexec_guard.bus import Bus, Reply, Signal
-from aisexec_guard.loop import Loop, Timer
+from aisexec_guard.kernel.bus import Bus, Reply, Signal
+from aisexec_guard.kernel.loop import Loop, Timer
 
 NAME: Final = "org.freedesktop.systemd1"
 PATH: Final = "/org/freedesktop/systemd1"

@@ -1,76 +1,105 @@
-"""Process trees, which are signalled and waited for as a whole."""
+"""The descendants of one subreaper, which are signalled as a whole."""
 
 from __future__ import annotations
 
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Container
+from contextlib import AbstractContextManager
 from typing import Final
 
-from aisexec_guard.groups import Group
-from aisexec_guard.loop import Loop, Timer
-from aisexec_guard.processes import descendants, send_signal
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.handles import ProcessHandle
+from aisexec_guard.kernel.loop import Loop, Timer
+from aisexec_guard.kernel.processes import KILL_INTERVAL, descendants, describe, parent_of
 
-KILL_INTERVAL: Final = 0.05
-"""Seconds between rounds of SIGKILL while processes remain."""
+REPEAT_INTERVAL: Final = 5 * KILL_INTERVAL
+"""Seconds between searches for processes that were being forked while the others got a signal."""
 
 
 class Tree:
-    """Some children of the guard and their descendants. Orphans become roots: without roots it is empty."""
+    """Carries out Terminate, Kill, Freeze and Thaw. Each holds for later processes too, until `close`."""
 
-    def __init__(self, loop: Loop, group: Group | None = None) -> None:
-        self.loop = loop
-        self.group = group
-        self.roots: set[int] = set()
-        """The processes of the tree that are direct children of the guard."""
-        self.when_empty: list[Callable[[], object]] = []
-        """Callbacks to run once, when the last process has exited."""
-        self._killing: Timer | None = None
-        self._terminated: set[int] | None = None
-        """The processes that were sent SIGTERM, or None if the tree is not being terminated."""
+    def __init__(self, loop: Loop, root: int, cgroup: str = "") -> None:
+        self._loop = loop
+        self.root = root
+        self.excluded: Container[int] = ()
+        """The children of the root that are not part of the tree."""
+        self.cgroup = cgroup
+        self.refused: list[int] = []
+        """The remaining processes, if the last SIGKILL could reach none of them for lack of permission."""
+        self._signalled: set[int] = set()
+        self._timer: Timer | None = None
 
-    def pids(self) -> list[int]:
-        return [*self.roots, *descendants(self.roots)]
+    def _processes(self) -> AbstractContextManager[list[ProcessHandle]]:
+        return descendants(self.root, self.excluded)
+
+    def names(self) -> str:
+        with self._processes() as found:
+            return describe(one.pid for one in found)
 
     def terminate(self) -> None:
-        """Send SIGTERM once to each process, with SIGCONT in case it is suspended."""
-        self._terminated = self._terminated or set()
-        for pid in self.pids():
-            if pid not in self._terminated:
-                self._terminated.add(pid)
-                send_signal(pid, signal.SIGTERM)
-                send_signal(pid, signal.SIGCONT)
+        """Send SIGTERM once to each process, with SIGCONT in case it is suspended.
+
+        A process that starts later gets it only as an orphan. Otherwise it may be part of its parent's stop.
+        """
+        self._signalled.clear()
+        self._terminate(orphans_only=False)
+
+    def _terminate(self, *, orphans_only: bool = True) -> None:
+        with self._processes() as found:
+            spared = self._below_signalled(found) if orphans_only else set()
+            for one in found:
+                if one.pid not in self._signalled and one.pid not in spared:
+                    self._signalled.add(one.pid)
+                    one.send_signal(signal.SIGTERM)
+                    one.send_signal(signal.SIGCONT)
+        self._repeat(REPEAT_INTERVAL, self._terminate)
+
+    def _below_signalled(self, found: list[ProcessHandle]) -> set[int]:
+        below: set[int] = set()
+        for one in found:
+            if (parent := parent_of(one.pid)) in self._signalled or parent in below:
+                below.add(one.pid)
+        return below
 
     def kill(self) -> None:
-        """Send SIGKILL to all processes, and repeat until none is left."""
-        if not self.roots:
-            return
-        if self.group is not None:
-            self.group.kill()
-        for pid in self.pids():
-            send_signal(pid, signal.SIGKILL)
-        if self._killing is None:
-            self._killing = self.loop.call_later(KILL_INTERVAL, self._kill_again)
+        cgroups.kill(self.cgroup)
+        with self._processes() as found:
+            is_reached = [one.send_signal(signal.SIGKILL) for one in found]
+            self.refused = [] if any(is_reached) else [one.pid for one in found]
+        self._repeat(KILL_INTERVAL, self.kill)
 
-    def _kill_again(self) -> None:
-        self._killing = None
-        self.kill()
+    def freeze(self) -> None:
+        self._signalled.clear()
+        self._freeze()
 
-    def on_root_exit(self) -> None:
-        """Handle the exit of a root process, and run the `when_empty` callbacks if it was the last."""
-        if self.roots:
-            if self._terminated is not None:
-                self.terminate()  # catch processes that were being forked during the previous round
-            return
-        self.close()
-        callbacks, self.when_empty = self.when_empty, []
-        for callback in callbacks:
-            callback()
+    def _freeze(self) -> None:
+        while True:
+            with self._processes() as found:
+                running = [one for one in found if one.pid not in self._signalled]
+                for one in running:
+                    self._signalled.add(one.pid)
+                    one.send_signal(signal.SIGSTOP)
+            if not running:
+                break
+        self._repeat(KILL_INTERVAL, self._freeze)
+
+    def thaw(self) -> None:
+        """Let the processes continue. Children go first, because su and sudo stop when their child does."""
+        self._cancel()
+        with self._processes() as found:
+            for one in reversed(found):
+                if one.pid in self._signalled:
+                    one.send_signal(signal.SIGCONT)
+
+    def _repeat(self, seconds: float, action: Callable[[], None]) -> None:
+        self._cancel()
+        self._timer = self._loop.call_later(seconds, action)
+
+    def _cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
     def close(self) -> None:
-        """Release the tree's resources after its last process has exited."""
-        self._terminated = None
-        if self._killing is not None:
-            self._killing.cancel()
-            self._killing = None
-        if self.group is not None:
-            self.group.remove()
+        """Stop signalling, because the root has been reaped and its pid may be reused."""
+        self._cancel()

@@ -6,16 +6,18 @@ all, the guard runs systemctl.
 
 from __future__ import annotations
 
-import signal as signals
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, Protocol
+from dataclasses import dataclass
+from typing import Any, Final
 
-from aisexec_guard.bus import Reply, Signal
-from aisexec_guard.loop import Loop, Timer
-from aisexec_guard.protocol import Run
-from aisexec_guard.systemd import PATH, UNIT, Systemd
-from aisexec_guard.unit_names import full_name
-from aisexec_guard.unit_watches import ACTIVE_STATES
+from aisexec_guard.core.effects import Spawn
+from aisexec_guard.core.events import Emptied, Event, Executed, Exited
+from aisexec_guard.core.processes import KILLED
+from aisexec_guard.core.unit_names import UnitCommand
+from aisexec_guard.kernel.bus import Reply, Signal
+from aisexec_guard.kernel.systemd import PATH, UNIT, Systemd
+from aisexec_guard.kernel.unit_watches import ACTIVE_STATES
+from aisexec_guard.protocol import TEXT_MAX
 
 CALLS: Final = {"start": "StartUnit", "stop": "StopUnit"}
 DONE: Final = ("done", "skipped")
@@ -26,56 +28,16 @@ FAILED: Final = 1
 NOT_RUNNING: Final = 3
 """The exit statuses that systemctl would return."""
 
-ReplyCallback = Callable[[int, bool, str], object]
-"""A callback for a finished operation: exit status, whether it timed out, and its output."""
 
-
-class Owned(Protocol):
-    """A job that belongs to a component and is stopped with it."""
-
-    @property
-    def component(self) -> str: ...
-    @property
-    def leased(self) -> bool: ...
-
-
-class UnitCommand(NamedTuple):
-    """A parsed systemctl command."""
-
-    verb: str
-    unit: str
-
-
-def parse_command(request: Run) -> UnitCommand | None:
-    """Parse a request as a systemctl command. Return None if it cannot be performed over D-Bus."""
-    program, *words = request.argv or [""]
-    if program != "systemctl" or request.user or len(words) < 2:
-        return None
-    verb, *options, unit = words
-    if "/" in unit or options != (["--quiet"] if verb == "is-active" else []):
-        return None
-    return UnitCommand(verb, full_name(unit)) if verb in (*CALLS, "is-active") else None
-
-
+@dataclass(slots=True, eq=False)
 class UnitJob:
     """A systemctl command that is in progress over D-Bus."""
 
-    def __init__(
-        self,
-        request: Run,
-        command: UnitCommand,
-        answer: ReplyCallback,
-        fallback: Callable[[], object],
-        deadline: Timer,
-    ) -> None:
-        self.component = request.component
-        self.leased = request.leased
-        self.command = command
-        self.answer = answer
-        self.fallback = fallback
-        self.deadline = deadline
-        self.path = ""
-        """The job's D-Bus object path, once systemd has accepted it."""
+    effect: Spawn
+    command: UnitCommand
+    path: str = ""
+    """The job's D-Bus object path, once systemd has accepted it."""
+    is_cancelled: bool = False
 
     @property
     def is_new(self) -> bool:
@@ -84,51 +46,40 @@ class UnitJob:
 
 
 class UnitJobs:
-    """The systemctl commands that are in progress over D-Bus."""
+    """The systemctl commands that are in progress over D-Bus. They cause the same events as a process."""
 
-    def __init__(self, loop: Loop, systemd: Systemd) -> None:
-        self._loop = loop
+    def __init__(
+        self, systemd: Systemd, emit: Callable[[Event], object], spawn: Callable[[Spawn], object]
+    ) -> None:
         self._systemd = systemd
+        self._emit = emit
+        self._spawn = spawn
         self._jobs: dict[UnitJob, None] = {}
         self._removed: dict[str, str] = {}
         """Job results by path, for JobRemoved signals that may have overtaken the reply with that path."""
         systemd.listeners.append(self)
 
-    def begin(self, request: Run, answer: ReplyCallback, fallback: Callable[[], object]) -> bool:
-        """Start a request over D-Bus, or return False if that is impossible.
-
-        `fallback` is called instead of `answer` if the connection is lost later.
-        """
-        command = parse_command(request)
-        if command is None:
-            return False
+    def begin(self, effect: Spawn, command: UnitCommand) -> bool:
+        """Start a command over D-Bus, or return False if that is impossible."""
         self._systemd.ensure_connected()
-        if not self._systemd.is_available:
-            return False
+        if self._systemd.is_available:
+            self._emit(Executed(effect.resource))
+            self._jobs[job := UnitJob(effect, command)] = None
+            self._submit(job)
+        return self._systemd.is_available
 
-        def on_timeout() -> None:
-            self._complete(job, -signals.SIGKILL, timed_out=True)
+    def cancel(self, resource: int) -> None:
+        """End a command. A start ends only with systemd's answer, because it could still take effect."""
+        for job in [job for job in self._jobs if job.effect.resource == resource]:
+            job.is_cancelled = True
+            if not (job.is_new and job.command.verb == "start"):
+                self._complete(job, KILLED)
 
-        job = UnitJob(request, command, answer, fallback, self._loop.call_later(request.timeout, on_timeout))
-        self._jobs[job] = None
-        self._submit(job)
-        return True
-
-    def mute(self, which: Callable[[Owned], bool]) -> None:
-        """Drop the selected jobs without a reply, and stop a unit whose start is not yet acknowledged."""
-        for job in [job for job in self._jobs if which(job)]:
-            self._forget(job)
-            if job.command.verb == "start" and job.is_new:
-                self._systemd.call("StopUnit", lambda reply: None, job.command.unit, "replace")
-
-    def _forget(self, job: UnitJob) -> None:
-        del self._jobs[job]
-        job.deadline.cancel()
-
-    def _complete(self, job: UnitJob, status: int, text: str = "", *, timed_out: bool = False) -> None:
+    def _complete(self, job: UnitJob, status: int, text: str = "") -> None:
         if job in self._jobs:
-            self._forget(job)
-            job.answer(status, timed_out, text)
+            del self._jobs[job]
+            self._emit(Exited(job.effect.resource, status, text[:TEXT_MAX]))
+            self._emit(Emptied(job.effect.resource))
 
     def _submit(self, job: UnitJob) -> None:
         verb, unit = job.command
@@ -148,7 +99,9 @@ class UnitJobs:
     def _accepted(self, job: UnitJob, reply: Reply) -> None:
         if not self._has_failed(job, reply):
             job.path = reply.body[0]
-            if (result := self._removed.pop(job.path, None)) is not None:
+            if job.is_cancelled:
+                self._complete(job, KILLED)
+            elif (result := self._removed.pop(job.path, None)) is not None:
                 self._finished(job, result)
         if not any(job.is_new for job in self._jobs):
             self._removed.clear()
@@ -176,16 +129,21 @@ class UnitJobs:
     # The systemd.Listener interface.
 
     def on_systemd_available(self) -> None:
-        for job in self._jobs:
+        for job in list(self._jobs):
             job.path = ""
-            self._submit(job)
+            if job.is_cancelled:
+                self._complete(job, KILLED)
+            else:
+                self._submit(job)
 
     def on_systemd_lost(self, why: str) -> None:
-        jobs, self._jobs = self._jobs, {}
         self._removed.clear()
-        for job in jobs:
-            job.deadline.cancel()
-            job.fallback()
+        for job in list(self._jobs):
+            if job.is_cancelled:
+                self._complete(job, KILLED)
+            else:
+                del self._jobs[job]
+                self._spawn(job.effect)
 
     def on_systemd_signal(self, signal: Signal) -> None:
         if signal.member != "JobRemoved":

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from aisexec_guard.bus import Reply, Signal
+from aisexec_guard.core.unit_names import full_name
+from aisexec_guard.kernel.bus import Reply, Signal
+from aisexec_guard.kernel.systemd import UNIT, Systemd
 from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watched, WatchUnit
-from aisexec_guard.systemd import UNIT, Systemd
-from aisexec_guard.unit_names import full_name
 
 ACTIVE_STATES: Final = ("active", "reloading", "refreshing")
 """The unit states that `systemctl is-active` counts as running."""
@@ -50,9 +50,6 @@ class UnitWatches:
 
     def remove(self, request: Unwatch) -> None:
         self._watched.pop(request.number, None)
-
-    def clear(self) -> None:
-        self._watched.clear()
 
     def _is_watched(self, watch: UnitWatch) -> bool:
         return self._watched.get(watch.number) is watch

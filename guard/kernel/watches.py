@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
-from aisexec_guard.handles import EXIT_POLL_INTERVAL, ProcessHandle
-from aisexec_guard.loop import Loop
+from aisexec_guard.kernel.handles import EXIT_POLL_INTERVAL, ProcessHandle
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.processes import children_lister
 from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
 
 POLL_INTERVAL: Final = 1.0
@@ -22,8 +21,12 @@ WATCHED_MAX: Final = 256
 class Watches:
     """The active Watch requests. Each produces at most one Ended report."""
 
-    def __init__(self, loop: Loop, send: Callable[[Report], object]) -> None:
+    def __init__(
+        self, loop: Loop, send: Callable[[Report], object], will_report: Callable[[int], bool]
+    ) -> None:
+        """`will_report` returns True for an exited process whose status `on_reaped` has yet to get."""
         self._loop = loop
+        self._will_report = will_report
         self._send = send
         self._watched: dict[int, dict[int, ProcessHandle]] = {}
         """For each request number, the handle of each watched process id."""
@@ -45,12 +48,8 @@ class Watches:
             self._loop.forget(handle.fd)
             handle.close()
 
-    def clear(self) -> None:
-        for number in list(self._watched):
-            self.remove(Unwatch(number))
-
     def on_reaped(self, pid: int, status: int) -> None:
-        """Report the exit of a watched process that the guard reaped itself, so that its status is known."""
+        """Report the exit of a watched process that a shim has reaped, so that its status is known."""
         for number in [number for number, processes in self._watched.items() if pid in processes]:
             self._report_exit(number, status, "")
 
@@ -82,12 +81,13 @@ class Watches:
                 self._on_exit(number, handle.pid)
 
     def _on_exit(self, number: int, pid: int) -> None:
-        try:
-            mine = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
-        except ChildProcessError:
-            mine = False
-        if not mine:  # the guard's own child is reported with its status when it is reaped
+        if not self._will_report(pid) and number in self._watched:
             self._report_exit(number, UNKNOWN_STATUS, f"process {pid} exited")
+        elif number in self._watched:  # the descriptor stays readable, and the shim needs the processor
+            handle = self._watched[number][pid]
+            self._loop.forget(handle.fd)
+            if handle.is_pidfd:
+                self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
 
     def _report_exit(self, number: int, status: int, output: str) -> None:
         self.remove(Unwatch(number))
@@ -97,20 +97,9 @@ class Watches:
 def descendants(pid: int, depth: int) -> list[int]:
     """Return a process's descendants down to `depth` generations, or all of them if `depth` is negative."""
     found: list[int] = []
-    generation = [pid]
+    generation, children_of = [pid], children_lister()
     while generation and depth != 0 and len(found) < WATCHED_MAX:
-        generation = [child for parent in generation for child in _children(parent)]
+        generation = [child for parent in generation for child in children_of(parent)]
         found += generation
         depth -= 1
     return found
-
-
-def _children(pid: int) -> list[int]:
-    try:
-        return [
-            int(child)
-            for task in Path(f"/proc/{pid}/task").iterdir()
-            for child in (task / "children").read_text().split()
-        ]
-    except OSError:
-        return []

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.host.guard_files import name_of
-from aisexec_guard.drop_ins import UNIT_VARIABLE
+from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE
 from tests.cluster.test_amf_fitness import TIMEOUT, Pair, pair
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings

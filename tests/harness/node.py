@@ -13,8 +13,8 @@ from typing import IO
 
 from aisexec.host.guard_files import name_of
 from aisexec.host.programs import AdoptedProcess
-from aisexec_guard.executives import find_guard
-from aisexec_guard.groups import own_cgroup, remove_cgroup
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.executives import find_guard
 from aisexec_ipc.blackbox import ring_path
 from aisexec_tools.lab import Host
 from tests.harness import forking, next_corosync, process
@@ -220,8 +220,8 @@ class Node(ABC):
             process.remove_shared_memory_of(pid)
         if self.state_dir.exists():
             self.end_guard()
-            for group in own_cgroup(name_of(str(self.state_dir))):
-                remove_cgroup(group)  # Left by a guard that was killed.
+            for group in cgroups.own_cgroup(name_of(str(self.state_dir))):
+                cgroups.remove(group)  # Left by a guard that was killed.
             Path(ring_path(str(self.state_dir))).unlink(missing_ok=True)
 
 

@@ -33,7 +33,7 @@ from aisexec.services.failover.alerts.commands import (
     problem_of,
 )
 from aisexec.services.failover.alerts.messages import Event
-from aisexec_guard.child import INHERITED_VARIABLES
+from aisexec_guard.kernel.child import INHERITED_VARIABLES
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import OUTPUT_MAX
 from aisexec_tools.aisctl import output

@@ -18,10 +18,10 @@ from types import FrameType
 from typing import Final
 
 from aisexec_guard._linux import memfd_create
-from aisexec_guard.child import adopt_orphans
 from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIMEOUT, ReportKind
+from aisexec_guard.kernel.child import adopt_orphans
+from aisexec_guard.kernel.processes import kill_descendants
 from aisexec_guard.launch import launch
-from aisexec_guard.processes import kill_descendants
 from aisexec_tools.common.lck_lease import LeaseWatch
 from libais import lck
 from libais.errors import BadHandleError, LibraryError

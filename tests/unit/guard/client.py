@@ -1,6 +1,7 @@
 """A test client that starts a real guard and plays the executive's part."""
 
 import itertools
+import json
 import os
 import signal
 import socket
@@ -10,11 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from aisexec_guard.codec import decode_report, encode
-from aisexec_guard.executives import find_guard
-from aisexec_guard.groups import remove_cgroup
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.launch import launch
 from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
-from aisexec_guard.record import Record
 
 TIMEOUT = 20
 
@@ -107,7 +107,7 @@ class GuardClient:
         self.socket.close()
         self.process.wait(TIMEOUT)
         if self.record.exists():  # the guard was killed, and no later guard cleaned up
-            remove_cgroup(Path(Record(self.record).groups))
+            cgroups.remove(json.loads(self.record.read_text())["groups"])
 
 
 def alive(pid):

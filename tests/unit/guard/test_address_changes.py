@@ -10,7 +10,7 @@ import uuid
 import pytest
 
 from aisexec.services.failover.amf.cluster.service_lease import UNLIMITED_LEASE
-from aisexec_guard.addresses import RECHECK_DELAY
+from aisexec_guard.kernel.addresses import RECHECK_DELAY
 from aisexec_guard.protocol import AddAddress, Addressed, AllowPause, Lease, RemoveAddress, Watched, WatchLink
 from aisexec_tools.lab import Network, command
 from tests.harness.cluster import prefix
@@ -198,7 +198,7 @@ def test_link_local_address_is_held_on_two_devices_independently(lab):
     first, second = "fe80::1/64", "fe80::1%eth1/64"
     assert lab.add(second, "eth1", on=2) == ""
     guard = lab.guard()
-    numbers = [guard.request(AddAddress, "gw", *one) for one in ((first, "eth0"), (second, "eth1"))]
+    numbers = [guard.request(AddAddress, one[0], *one) for one in ((first, "eth0"), (second, "eth1"))]
     problems = dict(guard.expect(Addressed) for _ in numbers)
     assert problems[numbers[0]] == ""
     assert "answers for it on eth1" in problems[numbers[1]]

@@ -7,8 +7,18 @@ import uuid
 
 import pytest
 
-from aisexec_guard.addresses import ANNOUNCEMENTS, RECHECK_DELAY
-from aisexec_guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
+from aisexec_guard.kernel.addresses import ANNOUNCEMENTS, RECHECK_DELAY
+from aisexec_guard.protocol import (
+    AddAddress,
+    Addressed,
+    Announce,
+    Clean,
+    Ended,
+    Lease,
+    Ran,
+    RemoveAddress,
+    Run,
+)
 from aisexec_tools.lab import Network
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
@@ -250,8 +260,24 @@ def test_own_reply_from_a_second_interface_is_no_conflict(network, guards):
         network.switch.ip("link", "set", "second", "master", "switch0", "up")
         host.ip("link", "set", "eth9", "address", "02:00:00:00:00:01", "up")  # it would win a conflict
         host.ip("address", "add", "10.77.0.201/24", "dev", "eth9")
-        # A lifetime marks the address as one that an earlier guard has left, for which this host answers.
-        host.ip("address", "add", f"{VIRTUAL[4]}/32", "dev", "eth0", "valid_lft", "60", "preferred_lft", "60")
         assert add(guards[0], 4, "eth0") == ""
+        # An Ended report from the second probe would come before this answer.
+        sleep = ["sleep", str(2 * RECHECK_DELAY)]
+        assert guards[0].call(Run, "x", sleep, {}, [], TIMEOUT, answer=Ran).status == 0
     finally:
         network.switch.ip("link", "delete", "second")
+
+
+@pytest.mark.parametrize("is_host_prefix", [False, True])
+def test_nodes_own_dynamic_address_is_neither_taken_nor_removed(network, guards, family, is_host_prefix):
+    """DHCP and SLAAC give an address a lifetime, as the guard does."""
+    host = network.hosts[1]
+    own = f"{VIRTUAL[family]}/{(32 if family == 4 else 128) if is_host_prefix else LENGTH[family]}"
+    host.ip("address", "add", own, "dev", "eth0", "valid_lft", "600", "preferred_lft", "600")
+    try:
+        assert "this node already has it on eth0" in add(guards[0], family)
+        remove(guards[0], family)
+        guards[0].close()
+        assert own in host.ip("address", "show")
+    finally:
+        host.ip("address", "delete", own, "dev", "eth0")

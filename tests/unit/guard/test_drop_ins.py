@@ -4,9 +4,11 @@ import os
 
 import pytest
 
-from aisexec_guard.drop_ins import UNIT_VARIABLE, DropIns, mount_unit
-from aisexec_guard.loop import Loop
-from aisexec_guard.protocol import Lease, Mount, Ran, Run, Stop
+from aisexec_guard.core.events import Exited
+from aisexec_guard.core.unit_names import mount_unit
+from aisexec_guard.kernel.drop_ins import UNIT_VARIABLE, DropIns
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.protocol import Lease, Ran, Run
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
@@ -15,19 +17,23 @@ pytestmark = pytest.mark.tier("test")
 
 class Units:
     def __init__(self, directory):
-        self.directory, self.reloads, self.lines = directory, [], []
+        self.directory, self.reloads, self.lines, self.loop = directory, [], [], Loop()
         self.drop_ins = DropIns(
-            Loop(), lambda argv, done: self.reloads.append(done), self.lines.append, lambda: None, directory
+            self.loop, lambda *reload: self.reloads.append(reload), self.lines.append, lambda: None, directory
         )
 
     def files(self):
         found = self.directory.glob("*.d/*")
         return {path.parent.stem: path.read_text().splitlines()[1:] for path in found}
 
-    def passes_after_one_reload(self, requests, status=0):
-        assert not self.drop_ins.prepare(requests)
-        self.reloads.pop()(status, "")
-        return not self.reloads and all(self.drop_ins.prepare([request]) for request in requests)
+    def passes_after_one_reload(self, units, status=0):
+        for component, unit in units.items():
+            self.drop_ins.set(component, unit)
+        self.loop.run_once()
+        assert self.drop_ins.is_pending
+        effect, emit = self.reloads.pop()
+        emit(Exited(effect.resource, status))
+        return not (self.reloads or self.drop_ins.is_pending)
 
 
 @pytest.fixture
@@ -36,22 +42,18 @@ def units(tmp_path, monkeypatch):
     return Units(tmp_path)
 
 
-def systemctl(verb, unit):
-    return Run(1, unit, ["systemctl", verb, unit], {}, [], 1.0)
-
-
 def test_drop_in_is_loaded_before_the_start_and_unloaded_before_the_stop(units):
-    assert units.passes_after_one_reload([systemctl("start", "db"), systemctl("start", "web.socket")])
+    assert units.passes_after_one_reload({"db": "db.service", "web": "web.socket"})
     assert units.files() == {
         "db.service": ["[Unit]", "Before=corosync.service", "[Service]", "Restart=no"],
         "web.socket": ["[Unit]", "Before=corosync.service"],
     }
-    assert units.passes_after_one_reload([systemctl("stop", "db"), Stop(2, "web.socket", 1.0)])
+    assert units.passes_after_one_reload({"db": "", "web": ""})
     assert not list(units.directory.iterdir())
 
 
-def test_mount_does_not_wait_and_a_new_guard_leaves_only_the_storage_order(units):
-    assert units.drop_ins.prepare([Mount(1, "disk", "/dev/sdb", "/srv/my-db", "", "", 1.0)])
+def test_new_guard_leaves_only_the_storage_order(units):
+    units.drop_ins.set("disk", mount_unit("/srv/my-db"))
     assert [*units.files()] == ["srv-my\\x2ddb.mount"]
     Units(units.directory).drop_ins.reset()
     assert [*units.files()] == ["corosync.service"]
@@ -60,8 +62,8 @@ def test_mount_does_not_wait_and_a_new_guard_leaves_only_the_storage_order(units
 
 
 def test_failed_reloads_block_nothing_and_are_logged_once(units):
-    assert units.passes_after_one_reload([systemctl("start", "db")], status=1)
-    assert units.passes_after_one_reload([systemctl("stop", "db")], status=1)
+    assert units.passes_after_one_reload({"db": "db.service"}, status=1)
+    assert units.passes_after_one_reload({"db": ""}, status=1)
     assert len(units.lines) == 1
 
 
@@ -69,7 +71,8 @@ def test_nothing_is_written_outside_a_unit(tmp_path, monkeypatch):
     monkeypatch.delenv(UNIT_VARIABLE, raising=False)
     units = Units(tmp_path)
     units.drop_ins.reset()
-    assert units.drop_ins.prepare([systemctl("start", "db")])
+    units.drop_ins.set("db", "db.service")
+    assert not units.drop_ins.is_pending
     assert (units.files(), units.reloads) == ({}, [])
 
 

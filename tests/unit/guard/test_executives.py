@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from aisexec_guard.codec import encode
-from aisexec_guard.executives import Channel
+from aisexec_guard.kernel.executives import Channel
 from aisexec_guard.protocol import Alive, Lease
 
 pytestmark = pytest.mark.tier("test")

@@ -1,22 +1,35 @@
-"""Tests of mounts, using a loop device in a private mount namespace."""
+"""Tests of mounts, with a real guard in a sandbox."""
 
+import json
 import os
+import shutil
 import signal
 import subprocess
-import threading
-import time
-import uuid
 from pathlib import Path
 
 import pytest
 
-from aisexec_guard import launch
-from aisexec_guard.mount_table import entries
-from aisexec_guard.mounts import shut_down_command
-from aisexec_guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
+from aisexec_guard.protocol import (
+    Busy,
+    Clean,
+    Ended,
+    Lease,
+    Mounted,
+    Ran,
+    Run,
+    Start,
+    Started,
+    Stop,
+    StopFailed,
+    Stopped,
+    StopPlan,
+    Unmount,
+)
 from tests.harness.disk import can_mount, made_disk
+from tests.harness.sandbox import only_child
 from tests.harness.wait import wait_until
-from tests.unit.guard.client import TIMEOUT, GuardClient, alive, soon
+from tests.unit.guard.client import TIMEOUT, alive, soon
+from tests.unit.guard.machine import Machine
 
 pytestmark = [
     pytest.mark.tier("test"),
@@ -28,58 +41,6 @@ pytestmark = [
 def disk(tmp_path_factory):
     with made_disk(tmp_path_factory.mktemp("disk")) as device:
         yield device
-
-
-class Machine:
-    """A mount namespace that stands for a machine and survives its guards."""
-
-    def __init__(self, directory, disk):
-        self.disk, self.record = disk, directory / "record.json"
-        self.place = directory / "place"
-        self.place.mkdir()
-        self.namespace = subprocess.Popen(["unshare", "--mount", "sleep", "1000"])
-        wait_until(self._is_apart, TIMEOUT, "it has mounts of its own")
-        self.enter = ("nsenter", f"--mount=/proc/{self.namespace.pid}/ns/mnt")
-        self.name = f"test-{uuid.uuid4()}"
-        self.guard = self.start()
-
-    def _is_apart(self):
-        own = os.readlink("/proc/self/ns/mnt")
-        return os.readlink(f"/proc/{self.namespace.pid}/ns/mnt") != own
-
-    def start(self):
-        return GuardClient(self.name, self.record, self.enter)
-
-    def kill_guard(self):
-        self.guard.kill()
-        self.guard.lines.close()
-        self.guard.socket.close()
-
-    def close(self):
-        self.guard.close()
-        self.namespace.kill()
-        self.namespace.wait()
-
-    def run(self, *command):
-        return subprocess.Popen([*self.enter, *command])
-
-    def mounted(self):
-        """Return the mount points at or below the test directory."""
-        lines = Path(f"/proc/{self.namespace.pid}/mountinfo").read_text().splitlines()
-        return [line.split()[4] for line in lines if line.split()[4].startswith(str(self.place))]
-
-    def mount(self, device="", directory=""):
-        how = str(directory or self.place), "", ""
-        return self.guard.call(Mount, "disk", device or self.disk, *how, TIMEOUT, answer=Mounted).problem
-
-    def unmount(self, timeout=TIMEOUT):
-        return self.guard.call(Unmount, "disk", str(self.place), timeout, answer=Mounted).problem
-
-    def shell_in(self, directory):
-        """Start a process outside the guard's control that keeps `directory` busy."""
-        shell = self.run("sh", "-c", f"cd {directory} && exec sleep 1000")
-        wait_until(lambda: Path(f"/proc/{shell.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it is there")
-        return shell
 
 
 @pytest.fixture
@@ -101,61 +62,171 @@ def test_mount_and_unmount_are_idempotent(machine):
 def test_mount_errors_give_the_reason(machine):
     assert "special device /dev/no-such does not exist" in machine.mount("/dev/no-such")
     assert "mount point does not exist" in machine.mount(directory="/no/such")
-    assert machine.run("mount", machine.disk, str(machine.place)).wait() == 0
+    machine.call("mount", machine.disk, machine.place)
     already = f"{machine.place} is already mounted from {machine.disk}: unmount it"
     assert machine.mount() == f"{already}, and add noauto to its entry in /etc/fstab, if any"
     assert machine.unmount() == ""
     assert machine.mounted(), "it is not ours"
     other = machine.place.with_name("other")
-    other.mkdir()
+    machine.path(other).mkdir()
     assert machine.mount(directory=other).startswith(f"{machine.disk} is already mounted on {machine.place}")
 
 
 def test_disk_mounted_in_a_container_is_not_mounted_twice(machine):
     script = f"mount {machine.disk} {machine.place} && exec sleep 1000"
-    container = machine.run("unshare", "--mount", "sh", "-c", script)
-    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it runs")
-    assert machine.mount() == f"{machine.disk} is in use: sleep (process {container.pid})"
+    container = machine.sleeper("unshare", "--mount", "sh", "-c", script)
+    assert machine.mount() == f"{machine.disk} is in use: the mount namespace of {container.name}"
     container.kill()
-    container.wait()
     wait_until(lambda: machine.mount() == "", TIMEOUT, "it is free")
 
 
-def test_busy_file_system_stays_mounted_and_its_users_are_named(machine):
+def test_users_of_a_busy_disk_are_named_until_they_leave(machine):
     assert machine.mount() == ""
     shell = machine.shell_in(machine.place)
-    assert machine.unmount() == f"{machine.place} is used by sleep (process {shell.pid})"
+    number = machine.guard.request(Unmount, "disk", str(machine.place), 1000.0)
+    assert machine.guard.expect(Busy) == Busy(number, f"{machine.place} is used by {shell.name}")
     assert machine.mounted()
+    assert shell.is_alive
     shell.kill()
-    shell.wait()
-    assert machine.unmount() == ""
+    assert machine.unmounted() == ""
 
 
-def test_unmount_fails_while_another_namespace_has_the_mount(machine):
+USES = {
+    "directory": 'cd "$0" && exec sleep 1000',
+    "file": 'exec sleep 1000 3>"$0/file"',
+    "mapping": 'cp /bin/sleep "$0/sleep" && exec "$0/sleep" 1000',
+    "container": 'exec unshare --mount sh -c \'cd "$0" && exec sleep 1000\' "$0"',
+    "detached copy": 'mount --bind "$0" /mnt && cd /mnt && umount -l /mnt && exec sleep 1000',
+}
+
+
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("how", ["timeout", "expiry", "crash"])
+@pytest.mark.parametrize("use", USES)
+def test_users_of_a_disk_are_killed_in_the_end(machine, use, how):
     assert machine.mount() == ""
-    container = machine.run("unshare", "--mount", "sleep", "1000")
-    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it runs")
-    assert machine.unmount() == f"{machine.place} is used by sleep (process {container.pid})"
-    container.kill()
-    container.wait()
-    wait_until(lambda: machine.unmount() == "", TIMEOUT, "it is free")
+    user, bystander = (
+        machine.sleeper("sh", "-c", USES[use], machine.place),
+        machine.shell_in(machine.place.parent),
+    )
+    if how == "timeout":
+        assert machine.unmount(0.2) == ""
+    elif how == "expiry":
+        machine.expire()
+    else:
+        machine.guard.kill()
+        machine.guard = machine.start()
+    assert user.wait(TIMEOUT) == -signal.SIGKILL
+    assert (machine.mounted(), bystander.is_alive) == ([], True)
+    os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))
 
 
-@pytest.fixture
-def late_shutdown(monkeypatch):
-    """Give new guards more time to unmount, because a busy disk can take over half a second to sync."""
-    setting = f"import aisexec_guard.mounts as mounts; mounts.SHUT_DOWN_DELAY = {TIMEOUT / 2}"
-    monkeypatch.setattr(launch, "START", launch.START.replace("main()", f"{setting}; main()"))
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("copy", ["bind mount", "namespace"])
+def test_disk_is_not_released_while_a_copy_of_its_mount_exists(machine, copy):
+    assert machine.mount(stop_timeout=2.0) == ""
+    export = machine.place.with_name("export")
+    machine.path(export).mkdir()
+    if copy == "bind mount":
+        machine.call("mount", "--bind", machine.place, export)
+        why = f"is also mounted on {export}"
+    else:
+        container = machine.sleeper("unshare", "--mount", "sleep", "1000")
+        why = f"the mount namespace of {container.name}"
+    problem = machine.expire(StopFailed).problem
+    while why not in problem:  # on a slow machine, the first attempt can time out
+        problem = machine.guard.expect(StopFailed).problem
+    if copy == "bind mount":
+        machine.call("umount", export)
+    else:
+        assert container.is_alive, "it has no file there"
+        container.kill()
+    while isinstance(machine.guard.expect(StopFailed | Clean), StopFailed):
+        pass
+    os.close(os.open(machine.disk, os.O_RDONLY | os.O_EXCL))
 
 
-def test_programs_are_killed_before_the_unmount_on_lease_expiry(late_shutdown, machine):
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("kind", ["", "tmpfs"])
+@pytest.mark.parametrize("where", ["on top", "above", "inside"])
+def test_foreign_mount_and_its_users_are_left_alone(machine, where, kind):
+    """The foreign file system stands for the root file system."""
+    ours = machine.place / "ours"
+    machine.path(ours).mkdir()
+    assert machine.mount("none" if kind else "", ours, kind, stop_timeout=1.0) == ""
+    place = {"on top": ours, "above": machine.place, "inside": ours / "inner"}[where]
+    machine.call("mkdir", "-p", place)
+    machine.call("mount", "-t", "tmpfs", "foreign", place)
+    machine.call("mkdir", "-p", ours)
+    shell = machine.shell_in(place)
+    if where != "inside":
+        assert f"is covered by a mount of foreign on {place}" in machine.guard.expect(Ended).output
+    before = machine.mounted()
+    machine.expire(StopFailed)
+    assert (machine.mounted(), shell.is_alive) == (before, True)
+    Path(f"/proc/{shell.pid}/cwd/still-writable").touch()
+    shell.kill()
+    machine.call("umount", place)
+    machine.guard.close()
+    machine.guard = machine.start()
+    assert machine.mounted() == []
+
+
+def test_unmount_by_hand_is_reported_and_a_later_mount_is_not_ours(machine):
+    assert machine.mount("none", kind="tmpfs") == ""
+    with machine.guard.paused():
+        machine.call("umount", machine.place)
+        machine.call("mount", machine.disk, machine.place)  # it usually gets the same mount id
+    assert machine.guard.expect(Ended).output == f"{machine.place} was unmounted outside cluster control"
+    machine.expire()
+    assert machine.mounted() == [str(machine.place)]
+
+
+def test_process_with_the_same_path_in_another_namespace_is_left_alone(machine):
+    script = 'mount -t tmpfs none "$0" && cd "$0" && exec sleep 1000'
+    bystander = machine.sleeper("unshare", "--mount", "sh", "-c", script, machine.place)
+    assert machine.mount(options="ro") == ""
+    user = machine.shell_in(machine.place)
+    machine.expire()
+    assert (user.wait(TIMEOUT), bystander.is_alive) == (-signal.SIGKILL, True)
+
+
+def test_busy_bind_mount_is_detached_and_nothing_is_killed(machine):
+    source = machine.place.with_name("source")
+    machine.path(source).mkdir()
+    machine.call("mount", machine.disk, source)
+    assert machine.mount(str(source), options="bind") == ""
+    shells = machine.shell_in(source), machine.shell_in(machine.place)
+    machine.expire()
+    assert (machine.mounted(), [one.is_alive for one in shells]) == ([], [True, True])
+    machine.call("touch", source / "still-writable")
+
+
+@pytest.mark.parametrize("name", ["a\rb", "a\nb \\c", "a\x0b\x1c\u2028b", "-"])
+def test_any_name_of_a_mount_point_is_read(machine, name):
+    ours, foreign = machine.place / name, machine.place.with_name(f"{name}x")
+    for directory in (ours, foreign):
+        machine.path(directory).mkdir()
+    machine.call("mount", "-t", "tmpfs", "--source", name, "--target", foreign)
+    assert machine.mount(directory=ours) == ""
+    machine.expire()
+    assert machine.mounted() == []
+
+
+def test_device_named_by_uuid_is_a_disk_without_udev(machine):
+    found = subprocess.check_output(["blkid", "-p", "-s", "UUID", "-o", "value", machine.disk], text=True)
+    assert machine.mount(f"UUID={found.strip()}") == ""
+    user = machine.shell_in(machine.place)
+    machine.expire()
+    assert user.wait(TIMEOUT) == -signal.SIGKILL
+
+
+def test_programs_are_killed_before_the_unmount_on_lease_expiry(machine):
     assert machine.mount() == ""
     command = ["/bin/sh", "-c", f"cd {machine.place}; trap '' TERM; while :; do echo >>file; done"]
     machine.guard.call(Start, "web", command, {}, [], answer=Started)
-    machine.guard.send(Lease(soon(0)))
-    assert machine.guard.expect(Clean).reason == "the lease expired"
+    assert machine.expire().reason == "the lease expired"
     assert not machine.mounted()
-    assert not any("Shut down" in notice or "is used by" in notice for notice in machine.guard.notices)
 
 
 def register_cleanup(machine, *, last):
@@ -163,11 +234,12 @@ def register_cleanup(machine, *, last):
     marker = machine.place.with_name(f"marker-{last}")
     script = f"mountpoint -q {machine.place}; echo $? >>{marker}"
     how = {}, ["/bin/sh", "-c", script], TIMEOUT, False, True, "", "/", {}, "", last
+    machine.guard.send(StopPlan(f"last={last}", "files", 0 if last else 2, [], TIMEOUT))
     assert machine.guard.call(Run, f"last={last}", ["true"], *how, answer=Ran).status == 0
-    return marker
+    return machine.path(marker)
 
 
-def test_cleanup_command_marked_last_runs_after_the_unmount(machine):
+def test_commands_and_the_unmount_keep_the_order_of_their_service(machine):
     first, last = register_cleanup(machine, last=False), register_cleanup(machine, last=True)
     assert machine.mount() == ""
     machine.guard.send(Lease(soon(0)))
@@ -183,7 +255,7 @@ def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
         machine.guard.close()
         assert not machine.mounted()
     else:
-        machine.kill_guard()
+        machine.guard.kill()
         assert machine.mounted()
     machine.guard = machine.start()
     assert not machine.mounted()
@@ -193,70 +265,69 @@ def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
     """The OOM killer can kill both, and then no new guard is started."""
     machine.guard.close()
     as_executive = ("sh", "-c", '"$@" & wait', "sh")
-    machine.guard = guard = GuardClient(machine.name, machine.record, (*machine.enter, *as_executive))
+    machine.guard = machine.start(*as_executive)
     last = register_cleanup(machine, last=True)
     assert machine.mount() == ""
-    parent = guard.pid
-    pid = int(Path(f"/proc/{parent}/task/{parent}/children").read_text())
-    guard.process.kill()
-    guard.process.wait()
-    os.kill(pid, signal.SIGKILL)
+    executive, parent = machine.guard.parent, machine.guard.pid
+    os.kill(executive, signal.SIGKILL)
+    machine.guard.process.wait(TIMEOUT)
+    os.kill(only_child(parent), signal.SIGKILL)
     wait_until(lambda: not machine.mounted(), TIMEOUT, "it is unmounted")
     wait_until(lambda: not alive(parent), TIMEOUT, "nobody is left")
     assert last.read_text() == "32\n"
 
 
+def test_record_of_release_1_5_0_is_released(machine):
+    machine.guard.close()
+    machine.call("mount", machine.disk, machine.place)
+    machine.path(machine.record).write_text(
+        json.dumps({"mounts": [[str(machine.place), machine.disk]], "lease": 0.0})
+    )
+    machine.guard = machine.start()
+    assert not machine.mounted()
+
+
+@pytest.fixture
+def fuse(machine):
+    """Mount a FUSE file system, and return the pid of its server."""
+    if shutil.which("bindfs") is None or not os.path.exists("/dev/fuse"):
+        pytest.skip("needs /dev/fuse and the package bindfs")
+    source = machine.place.with_name("source")
+    machine.path(source).mkdir()
+    assert machine.mount(str(source), kind="fuse.bindfs") == ""
+    return only_child(only_child(machine.guard.pid))
+
+
+def start_writer(machine):
+    script = f"exec 3>{machine.place}/file; while echo >&3; do sleep 0.01; done; sleep 1000"
+    assert machine.guard.call(Start, "run=files", ["sh", "-c", script], {}, [], answer=Started).problem == ""
+    machine.guard.send(StopPlan("run=files", "files", 2, [], TIMEOUT))
+    written = machine.path(machine.place.with_name("source") / "file")
+    wait_until(lambda: written.exists() and written.stat().st_size, TIMEOUT, "it writes")
+
+
+def test_no_process_writes_to_a_fuse_mount_after_the_lease(machine, fuse):
+    start_writer(machine)
+    outsider = machine.shell_in(machine.place)
+    machine.expire()
+    assert (machine.mounted(), alive(fuse), outsider.is_alive) == ([], False, True)
+    wait_until(lambda: not only_child(machine.guard.pid), TIMEOUT, "the guard has no children")
+    with pytest.raises(OSError, match="not connected"):
+        Path(f"/proc/{outsider.pid}/cwd/new").touch()
+
+
 @pytest.mark.tier("ci", after=1)
-@pytest.mark.alone
-def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
-    """The guard does not wait for the writer, and leaves the disk as a power failure would."""
-    assert machine.mount() == ""
-    script = "while echo $$ >>file; do sleep 0.01; done; exec sleep 1000"
-    writer = machine.run("sh", "-c", f"cd {machine.place}; {script}")
-    wait_until(lambda: (Path(f"/proc/{writer.pid}/cwd/file")).exists(), TIMEOUT, "it writes")
-    began = time.monotonic()
-    machine.guard.send(Lease(soon(0.3)))
-    assert machine.guard.expect(Clean).reason == "the lease expired"
-    assert time.monotonic() - began < 1.3
-    assert any("Shut down file system" in notice for notice in machine.guard.notices)
-    assert not machine.mounted()
-    with pytest.raises(OSError, match="Input/output error"):
-        Path(f"/proc/{writer.pid}/cwd/new").write_text("")
-    machine.guard.send(Heard())
-    writer.kill()
-    writer.wait()
-    checked = subprocess.run(["e2fsck", "-fp", machine.disk], check=False, capture_output=True)
-    assert checked.returncode in (0, 1), checked.stdout
-
-
-@pytest.mark.tier("ci")
-def test_shutdown_after_the_unmount_spares_the_file_system_underneath(machine):
-    """The test's disk stands for the root file system."""
-    assert machine.mount() == ""
-    inner = str(machine.place / "inner")
-    assert machine.run("mkdir", inner).wait() == 0
-    assert machine.run("mount", "-t", "tmpfs", "none", inner).wait() == 0
-    (entry,) = (one for one in entries(str(machine.namespace.pid)) if one.directory == inner)
-    assert machine.run("umount", inner).wait() == 0
-    assert machine.run(*shut_down_command(entry)).wait() == 1
-    assert machine.run("rmdir", inner).wait() == 0
-
-
-def test_next_guard_waits_for_a_busy_file_system_while_the_lease_is_valid(machine):
-    """Only the guard has died, so the other nodes are still waiting for this one."""
-    assert machine.mount() == ""
-    shell = machine.shell_in(machine.place)
-    machine.kill_guard()
-    notices = []
-
-    def leave_when_asked():
-        users = f"{machine.place} is used by sleep (process {shell.pid})"
-        wait_until(lambda: f"{users}; failover waits until it is unmounted" in notices, TIMEOUT, "logged")
-        shell.kill()
-
-    leaving = threading.Thread(target=leave_when_asked)
-    leaving.start()
-    machine.guard = GuardClient(machine.name, machine.record, machine.enter, notices)
-    leaving.join()
-    assert shell.wait() == -signal.SIGKILL
-    assert not machine.mounted()
+@pytest.mark.parametrize("how", ["expiry", "request"])
+def test_hung_fuse_server_does_not_block_the_stop(machine, fuse, how):
+    """The writer cannot even be killed, because closing its file waits for the server."""
+    start_writer(machine)
+    os.kill(fuse, signal.SIGSTOP)
+    if how == "expiry":
+        machine.expire()
+    else:
+        assert machine.guard.call(Stop, "run=files", 0.1, answer=Stopped).problem == ""
+        machine.guard.request(Unmount, "disk", str(machine.place), 0.1)
+        while not isinstance(report := machine.guard.expect(Ended | Busy | Mounted), Mounted):
+            pass
+        assert report.problem == ""
+    assert (machine.mounted(), alive(fuse)) == ([], False)

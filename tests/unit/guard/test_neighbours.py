@@ -5,10 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from aisexec_guard import neighbours
-from aisexec_guard.addresses import Addresses, VirtualIp
-from aisexec_guard.loop import Loop
-from aisexec_guard.neighbours import REPLY, REQUEST, Device, Neighbours
+from aisexec_guard.kernel import neighbours
+from aisexec_guard.kernel.addresses import Addresses, VirtualIp
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.neighbours import REPLY, REQUEST, Device, Neighbours
 
 pytestmark = pytest.mark.tier("test")
 
@@ -49,11 +49,11 @@ def test_claim_behind_other_packets_is_read_before_a_due_timer(receive):
 
 def test_probe_of_another_host_does_not_end_the_second_check(receive):
     loop, conflicts = Loop(), []
-    addresses = Addresses(loop, lambda address, why, lost: conflicts.append((address, lost)))
+    addresses = Addresses(loop, conflicts.append)
     held = addresses._held["192.0.2.1"] = VirtualIp("192.0.2.1", "eth0", probes=True)
     held.announced = DEVICE
     addresses._recheck(held, DEVICE)
     receive(is_probe=True)
     receive(is_probe=False)
     loop.run_once()
-    assert conflicts == [("192.0.2.1", True)]
+    assert [one.is_lost for one in conflicts] == [True]

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from aisexec_guard import _linux, handles
-from aisexec_guard.handles import ProcessHandle
-from aisexec_guard.loop import Loop
+from aisexec_guard import _linux
+from aisexec_guard.kernel import handles
+from aisexec_guard.kernel.handles import ProcessHandle
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.watches import Watches
 from aisexec_guard.protocol import HUNG_BEFORE_EXEC, Ended, Ran, Run, Start, Started, StartTimeout, Watch
-from aisexec_guard.watches import Watches
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive
 
@@ -68,11 +69,10 @@ def test_ioctl_numbers_follow_the_headers_of_ppc64el(tmp_path):
         "WDIOC_KEEPALIVE": 0x40045705,
         "WDIOC_SETTIMEOUT": 0xC0045706,
         "WDIOC_GETTIMEOUT": 0x40045707,
-        "FS_IOC_SHUTDOWN": 0x4004587D,
     }
     source = (ROOT / "guard/_linux.pyx").read_text()
     checks = [f'_Static_assert({name} == {value:#x}, "{name}");' for name, value in expected.items()]
-    (tmp_path / "check.c").write_text("\n".join([source.split('"""')[3], *checks]))
+    (tmp_path / "check.c").write_text("\n".join(["#define _GNU_SOURCE", source.split('"""')[3], *checks]))
     command = ["gcc", "-fsyntax-only", "-D__powerpc64__", f"-I{headers}", tmp_path / "check.c"]
     subprocess.run(command, check=True, timeout=TIMEOUT)
     for name in expected:
@@ -82,7 +82,7 @@ def test_ioctl_numbers_follow_the_headers_of_ppc64el(tmp_path):
 
 CLOSING = """
 import errno, os, resource, sys
-from aisexec_guard import child
+from aisexec_guard.kernel import child
 
 def refuse(first, last):
     raise OSError(errno.ENOSYS, "")
@@ -92,7 +92,7 @@ if sys.argv[1] == "old":
 for fd in (3, 4, 5, 6, 900):
     os.dup2(0, fd)
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
-child.close_descriptors(keep=int(sys.argv[2]))
+child.close_descriptors(int(sys.argv[2]))
 print(*(fd for fd in range(1000) if os.path.lexists(f"/proc/self/fd/{fd}")))
 """
 
@@ -141,7 +141,7 @@ def test_handle_signals_a_process_and_notices_its_exit(other):
 
 def test_exit_of_a_watched_process_is_reported(other):
     loop, reports = Loop(), []
-    Watches(loop, reports.append).add(Watch(7, "web", other, 0))
+    Watches(loop, reports.append, lambda pid: False).add(Watch(7, "web", other, 0))
     loop.call_later(0, lambda: None)
     loop.run_once()
     assert reports == []

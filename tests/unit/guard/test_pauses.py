@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec_guard.loop import PAUSE_MIN
+from aisexec_guard.kernel.loop import PAUSE_MIN
 from aisexec_guard.protocol import AllowPause, Clean, Lease, Ran, Run, Start, Started
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, alive, processes_with, soon

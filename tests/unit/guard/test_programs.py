@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 from aisexec_guard.codec import decode_report
-from aisexec_guard.groups import Groups, own_cgroup, remove_cgroup
-from aisexec_guard.guard import STOP_RETRY_DELAY
+from aisexec_guard.core.stops import RETRY_DELAY
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.processes import parent_of
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,
@@ -50,11 +51,10 @@ def record(request, tmp_path):
     path = tmp_path / "record.json"
     groups = "/proc/none"
     if request.param == "cgroups":
-        found = Groups(f"test-{uuid.uuid4()}", "")
-        groups = found.place
+        groups = next(filter(cgroups.create, cgroups.own_cgroup(f"test-{uuid.uuid4()}")), "")
         if not groups:
             pytest.skip("needs cgroup v2 that we may write")
-        found.remove()
+        cgroups.remove(groups)
     path.write_text(json.dumps({"groups": groups, "addresses": [], "endings": {}}))
     return path
 
@@ -237,12 +237,12 @@ def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_pat
     for file in files:
         guard.call(Run, file.name, ["touch", str(file)], {}, ["rm", str(file)], TIMEOUT, answer=Ran)
     place = json.loads(guard.record.read_text())["groups"]
-    following = range(len(files) + 1, 2 * len(files) + 1)
     guard.socket.shutdown(socket.SHUT_RDWR)
     while guard.process.poll() is None:
-        for number in following:
-            with suppress(OSError):
-                os.rmdir(f"{place}/{number}")
+        with suppress(OSError):
+            for one in os.scandir(place):
+                with suppress(OSError):
+                    os.rmdir(one.path)
     assert not any(file.exists() for file in files)
 
 
@@ -306,7 +306,7 @@ def test_program_inherits_no_process_state_from_the_executive(guard):
     )
     env = {"SA_AMF_COMPONENT_NAME": "web", "PATH": "/usr/bin", "LC_CTYPE": "C.UTF-8"}
     answer = guard.call(Run, "web", [sys.executable, "-SEc", show], env, [], TIMEOUT, answer=Ran)
-    words = answer.output.replace("'AISEXEC_GUARD', ", "")
+    words = answer.output
     # The fourth descriptor is the one that reads the directory.
     assert words.startswith("0 0 0 ['0', '1', '2', '3'] / [] True 0 True"), answer
     assert "NOTIFY_SOCKET" not in words
@@ -426,7 +426,7 @@ def test_process_moved_to_a_login_cgroup_still_belongs_to_its_component(guard, t
     """`su -` and `runuser -l` move a process to another cgroup when systemd-logind is running."""
     if any("Cannot create cgroups" in notice for notice in guard.notices):
         pytest.skip("without cgroups it cannot be moved")
-    session = next(own_cgroup(f"{guard.name}-session"))
+    session = Path(next(cgroups.own_cgroup(f"{guard.name}-session")))
     session.mkdir()
     marker = tmp_path / "marker"
     login = f"echo $$ >{session}/cgroup.procs; {DAEMONISE.format(marker=marker)} sleep 0.1"
@@ -436,7 +436,7 @@ def test_process_moved_to_a_login_cgroup_still_belongs_to_its_component(guard, t
     assert guard.call(Stop, "login", TIMEOUT, answer=Stopped).problem == ""
     assert not alive(int(marker.read_text()))
     assert alive(other)
-    remove_cgroup(session)
+    cgroups.remove(str(session))
 
 
 @pytest.mark.tier("ci", after=1)
@@ -471,28 +471,61 @@ def test_mass_start_does_not_delay_lease_replies_and_stops_within_seconds(guard)
 
 
 @pytest.mark.tier("ci", after=1)
-def test_next_guard_kills_the_leftovers_of_a_killed_guard(guard):
-    pid = background(guard, "setsid sleep 1000")
-    _, program = start_and_wait(guard, "sleep 1000 & wait")
+def test_processes_end_when_guard_and_parent_are_killed_together(guard):
+    pids = background(guard, "setsid sleep 1000"), start_and_wait(guard, "sleep 1000 & wait")[1]
     guard.kill()
-    wait_until(lambda: not alive(program), TIMEOUT, "a program itself does not outlive the guard")
-    assert alive(pid)
-    following = GuardClient(guard.name, guard.record)
-    assert not alive(pid)
-    assert any("earlier guard" in notice for notice in following.notices)
-    following.close()
+    wait_until(lambda: not any(map(alive, pids)), TIMEOUT, "the shims have killed them")
+    GuardClient(guard.name, guard.record).close()
     assert not guard.record.exists()
 
 
-def test_next_guard_waits_for_a_leftover_that_is_exiting(monkeypatch):
-    """The kernel frees a process's memory, and with it the guard's mark, before it closes the files."""
-    with subprocess.Popen(["sleep", "1000"]) as leftover:
-        searches = iter([[leftover.pid]])
-        monkeypatch.setattr(Groups, "_find_marked", lambda self: next(searches, []))
-        monkeypatch.setattr("aisexec_guard.groups.send_signal", lambda pid, number: slow_exit.start())
-        slow_exit = threading.Timer(0.05, leftover.kill)
-        assert Groups("test", "/proc/none").kill_leftovers() == 1
-        assert not alive(leftover.pid)
+def shim_of(pid):
+    while Path(f"/proc/{pid}/comm").read_text() != "aisexec-shim\n":
+        pid = parent_of(pid)
+    return pid
+
+
+@pytest.mark.tier("ci", after=1)
+def test_next_guard_is_clean_only_when_the_earlier_guards_processes_are_gone(guard, tmp_path):
+    pid = daemonise(guard, tmp_path)
+    shim = shim_of(pid)
+    os.kill(shim, signal.SIGSTOP)
+    guard.kill()
+    was_alive = []
+    resume = threading.Timer(0.5, lambda: (was_alive.append(alive(shim)), os.kill(shim, signal.SIGCONT)))
+    resume.start()
+    following = GuardClient(guard.name, guard.record)
+    assert (was_alive, alive(pid), alive(shim)) == ([True], False, False)
+    following.close()
+
+
+@pytest.mark.tier("ci", after=1)
+def test_killed_shim_takes_only_its_own_processes_with_it(guard, tmp_path):
+    other = daemonise(guard, tmp_path)
+    number, pid = start_and_wait(guard, "setsid sleep 1000 & wait")
+    child = int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
+    os.kill(shim_of(pid), signal.SIGKILL)
+    assert guard.expect(Ended)[:2] == (number, -signal.SIGKILL)
+    wait_until(lambda: not alive(child), TIMEOUT, "the orphan is killed")
+    assert alive(other)
+
+
+@pytest.mark.tier("ci", after=1)
+def test_process_that_has_copied_a_services_environment_survives_the_next_guard(guard):
+    """tmux and at(1) start such processes."""
+    env = dict(line.split("=", 1) for line in run(guard, "env").output.splitlines())
+    with subprocess.Popen(["sleep", "1000"], env=env) as bystander:
+        guard.kill()
+        GuardClient(guard.name, guard.record).close()
+        assert bystander.poll() is None
+        bystander.kill()
+
+
+def test_process_of_another_pid_namespace_is_never_signalled_as_pid_0(tmp_path):
+    """A cgroup lists it as 0, and kill(0) would hit the guard's own process group."""
+    (tmp_path / "cgroup.procs").write_text("0\n")
+    script = f"from aisexec_guard.kernel import cgroups; cgroups.kill({str(tmp_path)!r})"
+    assert subprocess.run([sys.executable, "-c", script], start_new_session=True).returncode == 0
 
 
 def test_parent_passes_on_a_signal_that_arrives_just_after_its_fork(tmp_path):
@@ -500,7 +533,7 @@ def test_parent_passes_on_a_signal_that_arrives_just_after_its_fork(tmp_path):
         import os, signal, time
         from aisexec_guard.main import _fork_from_parent
         os.register_at_fork(after_in_parent=lambda: os.kill(os.getpid(), signal.SIGTERM))
-        _fork_from_parent(0, {str(tmp_path / "record")!r})
+        _fork_from_parent(0, "test", {str(tmp_path / "record")!r})
         time.sleep({TIMEOUT})
     """
     assert subprocess.run([sys.executable, "-c", script], stdin=subprocess.DEVNULL).returncode == 1
@@ -514,7 +547,7 @@ def test_malformed_requests_are_reported_and_ignored(guard):
 
 def test_remove_cgroup_leaves_ordinary_directories_alone(tmp_path):
     (tmp_path / "empty").mkdir()
-    remove_cgroup(tmp_path)
+    cgroups.remove(str(tmp_path))
     assert (tmp_path / "empty").exists()
 
 
@@ -524,7 +557,7 @@ def test_restarted_executive_probes_only_after_the_running_action_has_finished(g
     os.mkfifo(gate)
     guard.send(Lease(soon(3600), True))
     guard.send(Keep("db", "key"))
-    promotion = guard.request(Run, "db", ["sh", "-c", f"cat {gate}; touch {promoted}"], {}, [], TIMEOUT)
+    guard.request(Run, "db", ["sh", "-c", f"cat {gate}; touch {promoted}"], {}, [], TIMEOUT)
     guard.call(Run, "other", ["true"], {}, [], TIMEOUT, answer=Ran)
     guard.reconnect()
     while isinstance(guard.expect(Held | AllHeld), Held):
@@ -532,7 +565,7 @@ def test_restarted_executive_probes_only_after_the_running_action_has_finished(g
     probe = guard.request(Run, "db", ["test", "-e", str(promoted)], {}, [], TIMEOUT, False)
     guard.call(Run, "other", ["sleep", "0.1"], {}, [], TIMEOUT, answer=Ran)  # other components do not wait
     gate.write_text("")
-    assert [guard.expect(Ran)[:2] for _ in range(2)] == [(promotion, 0), (probe, 0)]
+    assert guard.expect(Ran)[:2] == (probe, 0)
     guard.call(Stop, "db", TIMEOUT, answer=Stopped)  # or the guard would outlive the test
 
 
@@ -541,7 +574,7 @@ def test_cleanup_command_runs_last_even_if_an_earlier_command_has_recorded_it(gu
     for request in (prepare, prepare._replace(last=True), prepare._replace(last=True)):
         guard.send(request)
         guard.expect(Ran)
-    assert json.loads(guard.record.read_text())["last"] == ["disk"]
+    assert [one["is_last"] for one in json.loads(guard.record.read_text())["resources"]] == [True]
 
 
 def test_start_that_is_still_running_is_killed_before_the_cleanup(guard, tmp_path):
@@ -581,5 +614,5 @@ def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard, tmp
     guard.expect(Clean)
     guard.send(Heard())
     guard.send(Lease(soon(3600)))
-    outlasts_retry = ["sleep", str(STOP_RETRY_DELAY + 0.5)]
+    outlasts_retry = ["sleep", str(RETRY_DELAY + 0.5)]
     assert guard.call(Run, "web", outlasts_retry, {}, [], TIMEOUT, answer=Ran).status == 0

@@ -5,11 +5,11 @@ import socket
 
 import pytest
 
-from aisexec_guard.loop import Loop
-from aisexec_guard.output import Output
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.output import Output
+from aisexec_guard.kernel.secrets import SecretFilter, secrets_in
+from aisexec_guard.kernel.system_log import SystemLog
 from aisexec_guard.protocol import OUTPUT_MAX
-from aisexec_guard.secrets import SecretFilter, secrets_in
-from aisexec_guard.system_log import SystemLog
 
 pytestmark = pytest.mark.tier("test")
 
@@ -29,18 +29,21 @@ def test_secrets_are_found_however_the_output_is_split():
         assert shown + hidden.rest() == expected
 
 
-def test_secret_reaches_neither_the_system_log_nor_a_truncated_tail(tmp_path):
+def test_secret_reaches_neither_the_system_log_nor_a_truncated_tail(tmp_path, monkeypatch):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
         daemon.bind(str(tmp_path / "log"))
         daemon.settimeout(0)
-        output = Output(Loop(), SystemLog("web", str(tmp_path / "log")), ["Canary"])
-        os.write(output.writer, b"no Canary\n")
+        monkeypatch.setattr(
+            "aisexec_guard.kernel.output.SystemLog", lambda tag: SystemLog(tag, str(tmp_path / "log"))
+        )
+        output, writer = Output.open(Loop(), "web", ["Canary"])
+        os.write(writer, b"no Canary\n")
         assert output.text() == "no (not shown)"
         assert daemon.recv(100) == b"<30>web: no (not shown)"
-        os.write(output.writer, b"Canary" + b"." * (OUTPUT_MAX - 4))
+        os.write(writer, b"Canary" + b"." * (OUTPUT_MAX - 4))
         assert output.text() == "own)" + "." * (OUTPUT_MAX - 4)
-        os.write(output.writer, b"\nlast")
-        output.started()
+        os.write(writer, b"\nlast")
+        os.close(writer)
         assert output.text() == "last"
         output.close()
         assert [daemon.recv(OUTPUT_MAX).rstrip(b".") for _ in range(2)] == [b"<30>web: ", b"<30>web: last"]

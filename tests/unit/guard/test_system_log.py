@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from aisexec_guard.system_log import BURST_LINES, LINE_MAX, SystemLog
+from aisexec_guard.kernel.system_log import BURST_LINES, LINE_MAX, SystemLog
 
 pytestmark = pytest.mark.tier("test")
 
@@ -37,7 +37,7 @@ def test_output_is_logged_line_by_line(log):
 def test_excess_lines_are_dropped_and_counted(log, monkeypatch):
     daemon, program = log
     moment = program._refilled_at
-    monkeypatch.setattr("aisexec_guard.system_log.now", lambda: moment)
+    monkeypatch.setattr("aisexec_guard.kernel.system_log.now", lambda: moment)
     received = []
     for _ in range(BURST_LINES // 5):
         program.write(b"flood\n" * 10)

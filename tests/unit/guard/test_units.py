@@ -154,17 +154,20 @@ def test_failure_while_systemd_was_unreachable_is_detected(guard, systemd):
     assert guard.expect(Ended).output == "has ended"
 
 
-def test_cancelled_start_stops_the_unit(guard, systemd, bus):
+def test_stop_waits_until_systemd_has_answered_a_cancelled_start(guard, systemd, bus):
+    """Until then systemd can show the unit as inactive, and still start it."""
     watch(guard, "other.service")
     guard.expect(Ended)
     systemd.units[WEB].is_slow = True
-    bus.process.send_signal(signal.SIGSTOP)  # the stop must come before systemd's answer to the start
+    bus.process.send_signal(signal.SIGSTOP)
     try:
         guard.request(Run, "unit", ["systemctl", "start", WEB], {}, [], 30.0)
-        assert guard.call(Stop, "unit", 5.0, answer=Stopped).problem == ""
+        guard.request(Stop, "unit", 5.0)
+        assert guard.call(Run, "other", ["true"], {}, [], 30.0, answer=Ran).status == 0
     finally:
         bus.process.send_signal(signal.SIGCONT)
-    wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.calls, 20, "the call")
+    assert guard.expect(Stopped).problem == ""
+    assert ("StartUnit", WEB, "replace") in systemd.calls
 
 
 @pytest.mark.tier("ci")

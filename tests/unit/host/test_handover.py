@@ -8,9 +8,12 @@ import pytest
 from aisexec.host.guard_files import record_of
 from aisexec.services.base.programs import Clean, Resumed, Started
 from aisexec.version import VERSION
-from aisexec_guard import handover, protocol
+from aisexec_guard import protocol
 from aisexec_guard.codec import decode_report
-from aisexec_guard.executives import find_guard
+from aisexec_guard.core.effects import Send
+from aisexec_guard.core.events import Connected, Disconnected, Tick
+from aisexec_guard.core.guard import Guard
+from aisexec_guard.kernel.executives import find_guard
 from tests.harness.wait import wait_until
 from tests.unit.host.test_programs import TIMEOUT, Service, shell
 
@@ -77,27 +80,23 @@ def test_idle_guard_serves_an_executive_that_does_not_ask(tmp_path):
 
 
 @pytest.mark.parametrize(("seconds", "text"), [(1.0, "known"), (protocol.HANDOVER_TIMEOUT, "")])
-def test_text_expires(monkeypatch, seconds, text):
-    sent = []
-    kept = handover.Handover("9", sent.append)
-    monkeypatch.setattr(handover, "now", lambda: 0.0)
-    kept.handle(protocol.HandOver("known"), is_busy=False)
-    monkeypatch.setattr(handover, "now", lambda: seconds)
-    assert kept.is_waiting is bool(text)
-    kept.on_executive_connected()
-    kept.handle(protocol.Recall(), is_busy=False)
-    assert sent == [protocol.Recalled(text, "9", False)]
+def test_text_expires(seconds, text):
+    guard = Guard("9")
+    guard.handle(protocol.HandOver("known"), 0.0)
+    guard.handle(Disconnected(), 0.0)
+    guard.handle(Tick(), seconds)
+    assert guard.is_finished is not bool(text)
+    guard.handle(Connected(), seconds)
+    guard.handle(Tick(), seconds)
+    assert guard.handle(protocol.Recall(), seconds) == [Send(protocol.Recalled(text, "9", False, not text))]
 
 
 @pytest.mark.parametrize(("seconds", "is_late"), [(1.0, False), (protocol.HANDOVER_TIMEOUT, True)])
-def test_long_absence_is_reported_until_the_next_lease(monkeypatch, seconds, is_late):
-    sent = []
-    kept = handover.Handover("9", sent.append)
-    monkeypatch.setattr(handover, "now", lambda: 0.0)
-    for lease in (0.0, seconds + 1, 0.0):
-        kept.on_executive_disconnected()
-        monkeypatch.setattr(handover, "now", lambda: seconds)
-        kept.on_executive_connected()
-        kept.handle(protocol.Recall(), is_busy=True)
-        assert not kept.handle(protocol.Lease(lease), is_busy=True)
-    assert [one.is_late for one in sent] == [is_late, is_late, False]
+def test_long_absence_is_reported_until_the_next_lease(seconds, is_late):
+    guard, sent = Guard("9"), []
+    for lease, left_at in ((0.0, 0.0), (seconds + 1, seconds), (0.0, seconds)):
+        guard.handle(Disconnected(), left_at)
+        guard.handle(Connected(), seconds)
+        sent += guard.handle(protocol.Recall(), seconds)
+        guard.handle(protocol.Lease(lease), seconds)
+    assert [one.report.is_late for one in sent] == [is_late, is_late, False]

@@ -9,7 +9,7 @@ from pathlib import Path
 import gevent
 import pytest
 
-from aisexec.config.types.wrappers import KILL_UNIT, STOP_REPLICA, UNLESS_MISSING
+from aisexec.config.types.wrappers import KILL_UNIT, STOP_REPLICA, UNLESS_MISSING, without_wrappers
 from aisexec.host.programs import GuardedPrograms
 from aisexec.services.base.programs import (
     Addressed,
@@ -97,16 +97,14 @@ def test_run_start_and_stop(service):
     ("wrapped", "shown"),
     [
         ((*STOP_REPLICA, "pgsql", "stop"), "pgsql stop"),
-        ((*UNLESS_MISSING, *KILL_UNIT, "web.service"), "systemctl stop web.service"),
         (("/bin/sh", "-c", "pgsql stop"), "/bin/sh -c pgsql stop"),
     ],
-    ids=["replica", "unit", "the user's own shell"],
+    ids=["replica", "the user's own shell"],
 )
 def test_failed_stop_names_the_users_command(service, tmp_path, wrapped, shown):
     """The history, status and alerts quote `Stopped`. When the lease expires, the log has the text."""
-    for name in ("pgsql", "systemctl"):
-        (tmp_path / name).write_text(f"#!/bin/sh\n[ -e {tmp_path}/repaired ] || {{ echo busy; exit 1; }}\n")
-        (tmp_path / name).chmod(0o755)
+    (tmp_path / "pgsql").write_text(f"#!/bin/sh\n[ -e {tmp_path}/repaired ] || {{ echo busy; exit 1; }}\n")
+    (tmp_path / "pgsql").chmod(0o755)
     service.programs.run(1, "db", Command(("true",), {"PATH": f"{tmp_path}:/bin"}, wrapped), TIMEOUT)
     assert service.next().status == 0
     service.programs.stop(2, "db", TIMEOUT)
@@ -118,9 +116,14 @@ def test_failed_stop_names_the_users_command(service, tmp_path, wrapped, shown):
     assert f"db: {problem}" in service.lines
 
 
+def test_older_guards_text_about_a_unit_names_the_users_command():
+    text = " ".join((*UNLESS_MISSING, *KILL_UNIT, "web.service failed"))
+    assert without_wrappers(text) == "systemctl stop web.service failed"
+
+
 def test_process_watches_and_addresses(service):
     programs = service.programs
-    programs.run(0, "web", shell("sleep 1000 >&- 2>&- & echo $!"), TIMEOUT)
+    programs.run(9, "web", shell("sleep 1000 >&- 2>&- & echo $!"), TIMEOUT)
     pid = int(service.next().output)
     programs.watch(1, "other", pid, 0)
     programs.watch(2, "other", pid, 0)
@@ -230,10 +233,8 @@ class TestAnotherExecutive:
         self.service.die()
         wait_until(lambda: processes_with(self.word) == [self.pid], TIMEOUT, "the other program is stopped")
         after = Service(self.directory)
-        kept, *others = sorted(after.first.held, key=lambda held: held.number)
+        kept, *_ = sorted(after.first.held, key=lambda held: held.number or 9)
         assert kept == Held("kept", "key", 1)
-        if others:  # the guard has not yet noticed the exit
-            assert after.next().number != 1
         os.kill(self.pid, signal.SIGKILL)
         assert after.next() == Ended(1, -signal.SIGKILL, "")
         after.programs.run(3, "web", shell("true"), TIMEOUT)

@@ -1,0 +1,197 @@
+"""Runs the guard's core on this machine: it feeds the core events, and has its effects carried out."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+from collections import deque
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from aisexec_guard._linux import memfd_create
+from aisexec_guard.core.effects import Effect, Reexecute, Save, Send
+from aisexec_guard.core.events import Connected, Event, Paused, ReexecuteFailed, Shutdown, Tick
+from aisexec_guard.core.guard import Guard
+from aisexec_guard.core.record import Json, member
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.executives import Executives
+from aisexec_guard.kernel.kernel import Kernel
+from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.priority import copy_priority, lock_memory
+from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.launch import build
+from aisexec_guard.protocol import Lease, Notice
+
+RESUME_ARGUMENT: Final = "--resume"
+"""Precedes the descriptor of a file with the snapshot from which an upgraded guard continues."""
+POLL_INTERVAL: Final = 1.0
+"""Seconds between checks whether another guard is waiting to take over."""
+SIGNALS: Final = (signal.SIGCHLD, signal.SIGTERM)
+
+
+class Driver:
+    """Call `start` or `resume`, and then `run`."""
+
+    def __init__(self, name: str, record: RecordFile, release: str, cgroup: str) -> None:
+        self._name, self._record, self._cgroup = name, record, cgroup
+        self._loop = loop = Loop()
+        self._guard = Guard(release, build())
+        self._events: deque[Event] = deque()
+        self._executives = Executives(loop, record.path, self._events.append)
+        self._kernel = Kernel(loop, self._events.append, record, cgroup, self._spared)
+        self._handlers = {
+            **self._kernel.handlers,
+            Send: lambda effect: self._executives.send(effect.report),
+            Save: lambda effect: self._save(),
+            Reexecute: self._reexecute,
+        }
+        self._resumed_at = loop.resumed_at
+        self._is_saved = True
+        self._priority_from = 0
+        """The executive whose priority the guard has taken."""
+        loop.catch_signals(SIGNALS, self._on_signals)
+
+    @classmethod
+    def start(cls, name: str, path: Path, release: str, executive: socket.socket | None) -> Driver:
+        """Wait until the previous guard has exited, and begin to release what it has left."""
+        record = RecordFile(path)
+        known = record.load()
+        places = [place] if (place := member(known, "groups", str)) else cgroups.own_cgroup(name)
+        driver = cls(name, record, release, next(filter(cgroups.create, places), ""))
+        if executive is not None:
+            driver._executives.listen()
+            driver._executives.attach(executive)
+        if not driver._cgroup:
+            driver._log("Cannot create cgroups; tracking service processes by their parents instead")
+        driver._carry_out(driver._guard.start(known, now(), has_executive=executive is not None))
+        return driver
+
+    @classmethod
+    def resume(cls, snapshot: Json) -> Driver:
+        """Continue the guard that has executed this program."""
+        own = snapshot["kernel"]
+        driver = cls(own["name"], RecordFile(Path(own["record"]), own["locks"]), "", own["cgroup"])
+        driver._executives.resume(own["executives"])
+        driver._kernel.jobs.resume(own["jobs"])
+        driver._kernel.drop_ins.resume(own["drop_ins"])
+        driver._carry_out(driver._guard.resume(snapshot, now()))
+        return driver
+
+    def run(self) -> None:
+        """Run until the guard is told to stop, or has no executive and nothing to keep for one."""
+        guard = self._guard
+        lock_memory()
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
+        self._kernel.jobs.reap()
+        self._check_for_successor()
+        self._handle_events()
+        while not guard.is_finished or self._kernel.drop_ins.is_pending:
+            self._loop.run_once(guard.wake_at)
+            self._handle_events()  # a renewal that is waiting comes before the lease's timer
+            if now() >= guard.wake_at:
+                self._events.append(Tick())
+                self._handle_events()
+        self._executives.close()
+        cgroups.remove(self._cgroup)
+        if not guard.record()["resources"] and not os.path.exists(self._cgroup):
+            self._record.remove()
+
+    def _handle_events(self) -> None:
+        while self._events:
+            if self._resumed_at != self._loop.resumed_at:
+                self._resumed_at = self._loop.resumed_at
+                self._events.appendleft(Paused(self._resumed_at))
+            event = self._events.popleft()
+            if isinstance(event, Connected):
+                self._executives.on_connected()
+            self._carry_out(self._guard.handle(event, now()))
+            if isinstance(event, Lease):
+                self._on_lease()
+
+    def _carry_out(self, effects: list[Effect]) -> None:
+        for effect in effects:
+            try:
+                self._handlers[type(effect)](effect)
+            except (OSError, ValueError) as error:  # the other resources must still be released
+                self._log(f"The guard has failed to carry out {type(effect).__name__}: {error}")
+
+    def _on_lease(self) -> None:
+        if not self._is_saved:
+            self._save()
+        if self._priority_from != self._executives.pid:  # it sets its own priority after it has started us
+            self._priority_from = self._executives.pid
+            copy_priority(self._priority_from)
+
+    def _log(self, text: str) -> None:
+        self._executives.send(Notice(text))
+
+    def _spared(self) -> set[int]:
+        return {os.getpid(), os.getppid(), self._executives.pid}
+
+    def _save(self) -> None:
+        was_saved, self._is_saved = self._is_saved, False
+        try:
+            self._record.save({"groups": self._cgroup, **self._guard.record()})
+        except OSError as error:
+            if was_saved:  # each renewal tries again
+                self._log(f"Cannot write the guard's record, needed to clean up after a crash: {error}")
+        else:
+            self._is_saved = True
+
+    def _on_signals(self, numbers: bytes) -> None:
+        if signal.SIGTERM in numbers:
+            self._events.append(Shutdown("the guard received SIGTERM"))
+        self._kernel.jobs.reap()
+
+    def _check_for_successor(self) -> None:
+        """Stop everything and exit if an executive that cannot use this guard has started another one."""
+        if self._record.has_waiter:
+            self._events.append(Shutdown("another guard is taking over"))
+        else:
+            self._loop.call_later(POLL_INTERVAL, self._check_for_successor)
+
+    def _reexecute(self, effect: Reexecute) -> None:
+        """Execute the new guard. The pid, the children and the listed descriptors stay."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+        descriptors: list[int] = []
+        try:
+            if signal.SIGTERM in self._loop.take_signals():
+                signal.raise_signal(signal.SIGTERM)  # it stays pending for the new guard
+            if self._events or self._kernel.jobs.has_orphaned:
+                raise OSError(0, "it is busy")
+            own = {
+                "name": self._name,
+                "record": str(self._record.path),
+                "cgroup": self._cgroup,
+                "locks": [self._record.lock, self._record.shim_lock],
+                "executives": self._executives.snapshot(),
+                "jobs": self._kernel.jobs.snapshot(),
+                "drop_ins": self._kernel.drop_ins.snapshot(),
+            }
+            snapshot = {**self._guard.snapshot(), "kernel": own}
+            with open(memfd_create(b"snapshot"), "wb") as file:
+                file.write(json.dumps(snapshot).encode())
+                file.seek(0)
+                descriptors = [file.fileno(), *descriptors_in(snapshot)]
+                set_inheritable(descriptors, True)
+                os.execv(effect.argv[0], [*effect.argv, RESUME_ARGUMENT, str(file.fileno())])
+        except OSError as error:
+            set_inheritable(descriptors[1:], False)
+            self._events.append(ReexecuteFailed(str(error.strerror)))
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
+        self._kernel.jobs.reap()
+
+
+def descriptors_in(snapshot: Json) -> list[int]:
+    own = snapshot["kernel"]
+    lists = (own["locks"], own["executives"]["descriptors"], *(job["descriptors"] for job in own["jobs"]))
+    return [fd for some in lists for fd in some if fd >= 0]
+
+
+def set_inheritable(descriptors: list[int], is_inheritable: bool) -> None:
+    for fd in descriptors:
+        with suppress(OSError):
+            os.set_inheritable(fd, is_inheritable)

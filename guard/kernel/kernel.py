@@ -1,0 +1,122 @@
+"""Passes each effect of the core to the part of the kernel layer that carries it out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from aisexec_guard.core import effects
+from aisexec_guard.core.events import CgroupSeen, MountsSeen, Observed
+from aisexec_guard.core.processes import KILLED
+from aisexec_guard.core.unit_names import parse_command, unit_stopped_by
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.addresses import Addresses
+from aisexec_guard.kernel.drop_ins import DropIns
+from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
+from aisexec_guard.kernel.links import Links
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.mount_helper import mount_table
+from aisexec_guard.kernel.mounts import Mounts
+from aisexec_guard.kernel.record_file import RecordFile
+from aisexec_guard.kernel.systemd import Systemd
+from aisexec_guard.kernel.unit_jobs import UnitJobs
+from aisexec_guard.kernel.unit_watches import UnitWatches
+from aisexec_guard.kernel.watches import Watches
+from aisexec_guard.protocol import Notice, Report, Unwatch, Watch, WatchLink
+
+
+class Kernel:
+    def __init__(
+        self, loop: Loop, emit: Emit, record: RecordFile, cgroup: str, spared: Callable[[], set[int]]
+    ) -> None:
+        """`spared` returns the processes that must survive even if they use a file system."""
+        self._emit = emit
+        self.jobs = jobs = Jobs(loop, emit, record, cgroup)
+        self.drop_ins = drop_ins = DropIns(
+            loop, jobs.spawn, lambda text: self._report(Notice(text)), self._on_reloaded
+        )
+        self._mounts = mounts = Mounts(loop, emit, jobs.children)
+        addresses, systemd = Addresses(loop, emit), Systemd(loop)
+        self._unit_jobs = UnitJobs(systemd, emit, jobs.spawn)
+        self._unit_watches = UnitWatches(systemd, self._report)
+        self._links = Links(loop, addresses, self._report)
+        self._watches = Watches(loop, self._report, jobs.will_report)
+        jobs.on_reaped = self._watches.on_reaped
+        self._waiting: dict[int, effects.Spawn] = {}
+        """The systemctl commands that wait until systemd has read the drop-ins."""
+        self.handlers: dict[type, Callable[[Any], object]] = {
+            effects.Spawn: self._spawn,
+            effects.AdoptLeftovers: lambda effect: jobs.adopt_leftovers(effect.resource),
+            effects.Terminate: partial(self._signal, Job.terminate),
+            effects.Kill: self._kill,
+            effects.Freeze: partial(self._signal, Job.freeze),
+            effects.Thaw: partial(self._signal, Job.thaw),
+            effects.LookAtProcesses: lambda effect: jobs.look(effect.resource),
+            effects.KillCgroup: lambda effect: cgroups.kill(cgroups.unit_directory(effect.cgroup)),
+            effects.LookAtCgroup: self._look_at_cgroup,
+            effects.SetDropIn: lambda effect: drop_ins.set(*effect),
+            effects.ResetDropIns: lambda effect: drop_ins.reset(),
+            effects.ProbeAddress: addresses.probe,
+            effects.AssignAddress: addresses.assign,
+            effects.WithdrawAddress: addresses.withdraw,
+            effects.RenewAddresses: lambda effect: addresses.renew(effect.until),
+            effects.AnnounceAddresses: lambda effect: addresses.announce(),
+            effects.ResolveMount: mounts.resolve,
+            effects.LookAtMounts: self._look_at_mounts,
+            effects.ReleaseMount: lambda effect: mounts.release(effect, spared()),
+            effects.AbortMount: mounts.abort,
+            effects.Observe: self._observe,
+        }
+
+    def _report(self, report: Report) -> None:
+        self._emit(Observed(report))
+
+    def _spawn(self, effect: effects.Spawn) -> None:
+        command = parse_command(effect.argv)
+        changes_unit = unit_stopped_by(effect.argv) or (command is not None and command.verb != "is-active")
+        if changes_unit and self.drop_ins.is_pending:
+            self._waiting[effect.resource] = effect
+        else:
+            self._start(effect)
+
+    def _start(self, effect: effects.Spawn) -> None:
+        command = None if effect.identity.user else parse_command(effect.argv)
+        if command is None or not self._unit_jobs.begin(effect, command):
+            self.jobs.spawn(effect)
+
+    def _on_reloaded(self) -> None:
+        waiting, self._waiting = self._waiting, {}
+        for effect in waiting.values():
+            self._start(effect)
+
+    def _signal(self, action: Callable[[Job], None], effect: Any) -> None:
+        if (job := self.jobs.by_resource.get(effect.resource)) is not None:
+            action(job)
+        elif action is Job.terminate:  # a command without a process cannot take its time
+            self._kill(effect)
+
+    def _kill(self, effect: effects.Kill) -> None:
+        if self._waiting.pop(effect.resource, None) is not None:
+            end_at_once(self._emit, effect.resource, KILLED, "")
+        self._unit_jobs.cancel(effect.resource)
+        self.jobs.kill(effect.resource)
+
+    def _look_at_cgroup(self, effect: effects.LookAtCgroup) -> None:
+        self._emit(CgroupSeen(effect.resource, cgroups.is_populated(cgroups.unit_directory(effect.cgroup))))
+
+    def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:
+        self._mounts.watch_table()
+        self._emit(MountsSeen(effect.resource, mount_table()))
+
+    def _observe(self, effect: effects.Observe) -> None:
+        request = effect.request
+        if isinstance(request, Unwatch):
+            for watches in (self._watches, self._unit_watches, self._links):
+                watches.remove(request)
+        elif isinstance(request, Watch):
+            self._watches.add(request)
+        elif isinstance(request, WatchLink):
+            self._links.add(request, is_repeated=effect.is_repeated)
+        else:
+            self._unit_watches.add(request)
