@@ -26,7 +26,7 @@ NAMES = ("alpha", "beta", "gamma")
 THREE = "Nodes:            3"
 TIMEOUT = 120.0
 
-FROM = {"394ec47f": "1.4.0"}
+FROM = {"1278ca87": "1.5.0", "394ec47f": "1.4.0"}
 """The commit and version of each release from which a rolling upgrade is supported."""
 
 NODE = """
