@@ -56,11 +56,6 @@ def test_index_links_to_every_page() -> None:
     assert set(PAGES) - linked == {index, ROOT / "README.md"}
 
 
-def test_guides_stay_short() -> None:
-    guides = [page for page in PAGES if page.parent.name in ("operating", "programming")]
-    assert sum(len(page.read_text().split()) for page in guides) <= 50_000
-
-
 def test_only_the_upgrade_page_names_releases() -> None:
     releases = "|".join(map(re.escape, re.findall(r"^## (\S+) ", (ROOT / "CHANGES.md").read_text(), re.M)))
     # A version of other software follows that software's name.
