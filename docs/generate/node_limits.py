@@ -24,7 +24,7 @@ from aisexec.services.ledger import changes
 from aisexec.totem import limits as totem
 from aisexec.turn import slow_readers
 from aisexec_guard import protocol as guard
-from aisexec_guard import system_log, watches
+from aisexec_guard.kernel import system_log, watches
 from aisexec_ipc import limits as ipc
 from aisexec_ipc.layouts import cmap, sa, votequorum
 from aisexec_tools.aisctl import report

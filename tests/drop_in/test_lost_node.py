@@ -163,7 +163,7 @@ def shared_disk(site, directory):
 HOLDERS = {
     "bind mount": ("mount --bind /srv/data /export", "umount /export", "is also mounted on /export"),
     "container": (
-        "systemd-run --unit=box -p PrivateMounts=yes sh -c 'mount --make-rprivate /; touch /run/box; sleep 999'",
+        "systemd-run --unit=box unshare --mount sh -c 'touch /run/box; exec sleep 999'",
         "systemctl stop box",
         "the mount namespace of",
     ),
@@ -215,7 +215,9 @@ def test_directory_bound_onto_the_mount_is_noticed_and_left_alone(site, start, t
     with shared_disk(site, tmp_path):
         alpha, beta, _ = start(FILES.replace("OPTION", ""))
         see(alpha, "test -e /run/written")
-        alpha.run("mount --bind /export /srv/data; systemd-run --unit=shell -p WorkingDirectory=/srv/data sleep 999")
+        alpha.run(
+            "mount --bind /export /srv/data; systemd-run --unit=shell -p WorkingDirectory=/srv/data sleep 999"
+        )
         see(beta, "aisctl service why files", "is covered by a mount")
         site.network.unplug(1)
         see(alpha, "journalctl --no-pager -u corosync | grep 'cannot be stopped'", "is covered")
@@ -317,7 +319,9 @@ def test_guard_upgrades_itself_while_its_services_run(site, start, tmp_path):
         processes = "pgrep -x aisexec-guard; pgrep -x writer; pgrep -fx '/bin/sleep 1000002'"
         before = alpha.run(processes)
         # A fix changes the guard's files.
-        alpha.run("touch /usr/lib/aisexec/lib/*/site-packages/aisexec_guard/main.py; systemctl restart corosync")
+        alpha.run(
+            "touch /usr/lib/aisexec/lib/*/site-packages/aisexec_guard/main.py; systemctl restart corosync"
+        )
         see(alpha, "journalctl --no-pager -u corosync", "The guard has upgraded itself")
         see(alpha, "pgrep -f -- --parent")
         assert alpha.run(processes) == before

@@ -59,7 +59,7 @@ def test_package_data_covers_all_other_files(setup: configparser.ConfigParser) -
         for top in ("aisexec", "guard", "ipc", "libais")
         for path in (ROOT / top).rglob("*")
         if path.is_file() and path.suffix not in built_or_unused
-        if path.parent.name not in ("lib", "__pycache__")
+        if path.parent.name not in ("lib", "__pycache__") and not path.with_suffix(".c").exists()
     ]
     assert others
     assert [path.name for path in others if not any(path.match(pattern) for pattern in patterns)] == []

@@ -30,7 +30,9 @@ def test_lost_node_is_reset_before_the_other_mounts_its_disk(new_lab):
     lab.write("/usr/local/bin/writer", WRITER, 0o755)
     alpha.run(f"mkfs.ext4 -q {SHARED_DISK}")
     with quorum_device(lab):
-        lab.run("mkdir -p /srv/data /export; modprobe softdog; systemctl start corosync corosync-qdevice; sync")
+        lab.run(
+            "mkdir -p /srv/data /export; modprobe softdog; systemctl start corosync corosync-qdevice; sync"
+        )
         alpha.wait_for("aisctl status && test -e /run/written")
         alpha.run("mount --bind /srv/data /export")
         old_log, new_log = Tail(alpha), Tail(beta)
