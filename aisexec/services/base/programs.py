@@ -8,6 +8,7 @@ Times are seconds on the daemon's monotonic clock (Context.now).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol
 
@@ -34,6 +35,14 @@ from aisexec_guard.protocol import Watched as Watched
 
 RELEASE_WITHOUT_HANDOVER: Final = "1.4.0"
 """The release of a guard that cannot say which it has, and keeps nothing for the next daemon."""
+
+RELEASE_WITH_STOP_PLANS: Final = (1, 6)
+"""The first release whose guard follows `StopPlan`, and frees a busy file system."""
+
+
+def is_at_least(release: str, first: tuple[int, ...]) -> bool:
+    """Return True if a guard's release is known, and is `first` or a later one."""
+    return tuple(map(int, re.findall(r"\d+", release))) >= first
 
 
 class Command(NamedTuple):

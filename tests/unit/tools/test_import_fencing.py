@@ -228,3 +228,10 @@ def test_script_of_pcs_commands_gets_one_message(start):
     with pytest.raises(UnreadableError, match="script of pcs commands") as error:
         translate(script, "FILE")
     assert (error.value.line, "pcs cluster cib" in error.value.write) == (3, True)
+
+
+def test_mount_keeps_the_stop_timeout_after_which_it_is_freed_or_fenced():
+    mount = "primitive data Filesystem params device=/dev/sdb directory=/srv/data fstype=ext4"
+    result = crm(f"{POWER}{mount} op stop timeout=60s on-fail=fence\n", NODES)
+    assert blocks(result) == {"data": "mount = /dev/sdb /srv/data ext4; stop = 60s"}
+    assert "fence_failed_stop" not in result.corosync

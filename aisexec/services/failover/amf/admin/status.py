@@ -87,7 +87,8 @@ def status_rows(
 def current_note(table: Table, unit: Unit) -> str:
     """Return a unit's current problem. Failures that are over appear only in the history."""
     state, trouble = table.units[unit.number], table.troubles.get(unit.number)
-    if state.fault or state.presence in _AILING:
+    is_held_up = state.presence is Presence.RESTARTING and trouble is not None and trouble.holds_up_stop
+    if state.fault or (state.presence in _AILING and not is_held_up):
         return state.note
     return trouble.reason if trouble is not None and unit.nodeid in table.present else ""
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator
 from typing import Any, NamedTuple
 
 from aisexec.services.base.deadlines import Deadlines
-from aisexec.services.base.programs import Addressed, Started, Watched
+from aisexec.services.base.programs import Addressed, Busy, Mounted, Started, Watched
 from aisexec.services.base.service import Context
 
 Steps = Generator[None, Any, Any]
@@ -79,9 +79,10 @@ class Dispatcher:
     def dispatch(self, event: Any) -> None:
         """Pass an event to the handler of its request.
 
-        The handler is then removed, unless the request may still produce an `Ended` event.
+        The handler is then removed, unless the request may still produce its reply or an `Ended` event.
         """
-        lasts = isinstance(event, Watched) or (isinstance(event, Started | Addressed) and not event.problem)
+        has_begun = isinstance(event, Started | Addressed | Mounted) and not event.problem
+        lasts = has_begun or isinstance(event, Watched | Busy)
         handler = self._handlers.get(event.number) if lasts else self._handlers.pop(event.number, None)
         if handler is not None:
             handler(event)

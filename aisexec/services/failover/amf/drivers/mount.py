@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from aisexec.config.types.cluster import Check, Component
-from aisexec.services.base.programs import Command, Mount
+from aisexec.services.base.programs import RELEASE_WITH_STOP_PLANS, Command, Mount, Programs, is_at_least
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.process import ProcessDriver
 
@@ -13,13 +13,29 @@ CLUSTER_FILE_SYSTEMS: Final = ("gfs2", "ocfs2")
 """The file system types on which even stat(2) of the mount point blocks until a lost node has been fenced."""
 
 
+def frees_busy_mounts(programs: Programs) -> bool:
+    """Return True if the guard gives up an unmount only after its timeout, and after killing the users.
+
+    An older guard gives up at once, even for an open shell. That is no reason to fence its node.
+    """
+    return is_at_least(programs.guard_release(), RELEASE_WITH_STOP_PLANS)
+
+
 class MountDriver(ProcessDriver):
     """Mounts and unmounts a unit's file systems, through the guard process."""
 
     def _launch(self, component: Component) -> Steps:
         mount, timeout = Mount(*component.mount), component.times.instantiate
-        self._env.host.programs.mount(self._env.waiter.expect(), component.name, mount, timeout)
-        return (yield).problem
+        number = self._env.waiter.expect()
+        self._env.host.programs.mount(number, component.name, mount, timeout)
+        return (yield from self._await_start(component, number))
+
+    def check_repaired(self, component: Component) -> Steps:
+        """Check the file system. If the guard has lost it, have the guard take it back or refuse it."""
+        problem = yield from self.check_now(component)
+        if problem or component.name in self._env.exit_requests:
+            return problem
+        return (yield from self._launch(component))
 
     def check_command(self, component: Component, check: Check) -> Command:
         mount = Mount(*component.mount)
@@ -30,5 +46,8 @@ class MountDriver(ProcessDriver):
     def stop(self, component: Component) -> Steps:
         self._unwatch(component)
         directory, timeout = Mount(*component.mount).directory, component.times.terminate
-        self._env.host.programs.unmount(self._env.waiter.expect(), component.name, directory, timeout)
-        return (yield).problem
+        number = self._env.waiter.expect()
+        self._env.host.programs.unmount(number, component.name, directory, timeout)
+        problem = (yield).problem
+        self._env.host.dispatcher.cancel(number)
+        return problem

@@ -104,6 +104,10 @@ class ProcessDriver:
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
         return _problem(check.argv, result)
 
+    def check_repaired(self, component: Component) -> Steps:
+        """Test whether an operator has repaired a component that failed during maintenance."""
+        return self.check_now(component)
+
     def _prepare(self, component: Component) -> Steps:
         if not component.prepare:
             return ""

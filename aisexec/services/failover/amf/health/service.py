@@ -191,6 +191,11 @@ class _Service:
                 reason = f"On {unit.label}, {state.note or 'it cannot be stopped'}."
                 health = Health.DEGRADED if is_served else Health.FAILED
                 return Verdict(health, reason, step, since=_seconds([state.since]))
+            if (trouble := self.table.troubles.get(unit.number)) and trouble.holds_up_stop:
+                health = Health.DEGRADED if any(one is not unit for one in self.active) else Health.FAILED
+                step = f"End that use on {unit.label}. After the stop timeout, a disk's users are killed."
+                reason = f"On {unit.label}, {trouble.reason}."
+                return Verdict(health, reason, step, False, _seconds([trouble.since]), True)
         return None
 
     def _stopped_on_purpose(self) -> Verdict | None:

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from typing import Any, Final
 
-from aisexec.services.base.programs import Stopped
+from aisexec.services.base.programs import Busy, Stopped
 from aisexec.services.failover.amf.drivers.environment import Host
+from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
+from aisexec.totem.types import LOG_WARNING
 
 ORPHAN_STOP_TIMEOUT: Final = 10.0
 """Seconds between asking an orphan to stop and killing it."""
+
+_MOUNT: Final = re.compile(r"mount(-\d+)?")
+"""Matches the names that `mount` steps get."""
 
 
 class Orphans:
@@ -39,12 +45,14 @@ class Orphans:
         self._host.programs.stop(number, component, ORPHAN_STOP_TIMEOUT)
 
     def _on_event(self, component: str, event: Any) -> None:
-        if not isinstance(event, Stopped):  # the retry timer
+        if isinstance(event, Busy):  # no service is left whose status could show it
+            text = f"Waiting to stop {component}, which is no longer in amf.conf: {event.reason}"
+            self._host.context.log(LOG_WARNING, text)
+        elif not isinstance(event, Stopped):  # the retry timer
             self._stop(component)
         elif event.problem:
-            # A component in `_unstoppable` gets the node fenced. As in `UnitSteps.stop`, mounts are exempt,
-            # because even an open shell can keep a file system busy.
-            if short_name(component) != "mount":
+            # A component in `_unstoppable` gets the node fenced.
+            if frees_busy_mounts(self._host.programs) or not _MOUNT.fullmatch(short_name(component)):
                 self._unstoppable.add(component)
             self._host.dispatcher.call_later(partial(self._on_event, component), STOP_RETRY_INTERVAL)
         else:

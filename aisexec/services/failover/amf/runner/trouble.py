@@ -8,7 +8,7 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.records import ACTIVE, IS_BUSY
 
 NO_REPORT: Final = "the guard has not reported what runs"
 
@@ -18,6 +18,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     number, host = unit.config.number, unit.env.host
     if unit.assignments and not host.has_guard_report:
         return TroubleReport(number, NO_REPORT, is_unknown=True)
+    if unit.stop_obstacle and unit.subject is not None:
+        reason = f"{short_name(unit.subject.name)}{IS_BUSY}{unit.stop_obstacle}"
+        return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
     if reason := failure_of(unit) or (interruption_of(unit) if _served(unit) else ""):
         return TroubleReport(number, reason, has_failed=True)
     for name, problem in unit.checks.problems.items():

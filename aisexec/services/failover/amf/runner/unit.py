@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
-from aisexec.services.base.programs import Ended, Held, Watched, describe_exit
+from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
@@ -164,7 +164,11 @@ class UnitRunner:
 
     def _on_event(self, event: Any) -> None:
         unit = self.unit
-        if event.number == self._waiter.awaited:
+        if isinstance(event, Busy):
+            if event.number == self._waiter.awaited:
+                unit.stop_obstacle = event.reason
+        elif event.number == self._waiter.awaited:
+            unit.stop_obstacle = ""
             self._resume(event)
         elif isinstance(event, Ended):
             self._on_exit(event)
@@ -184,6 +188,8 @@ class UnitRunner:
         for component in self.unit.components:
             has_daemonised = component.aware and not event.status
             if self._env.exit_requests.get(component.name) == event.number and not has_daemonised:
+                if component.kind is Kind.MOUNT:  # the guard no longer holds it
+                    del self._env.exit_requests[component.name]
                 self.on_fault(component, describe_exit(event))
 
     def on_guard_stopped_all(self) -> None:

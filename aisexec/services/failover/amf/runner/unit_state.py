@@ -115,6 +115,8 @@ class LocalUnit:
         """The component that is being started or stopped, or None while the unit is IDLE."""
         self.has_failed_stop = False
         """True while the stop of `subject` is being retried."""
+        self.stop_obstacle = ""
+        """What keeps the guard from finishing the stop of `subject`, such as the users of a file system."""
         self.outdated: set[str] = set()
         """The components that kept running during a daemon restart, but whose settings have changed."""
         self.outdated_primary = ""

@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
+from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
@@ -213,7 +214,7 @@ class UnitSteps:
             self._env.host.registry.registered.pop(component.name, None)
             self.drop_external(component)
             return
-        if fault.in_maintenance and not (yield from unit.drivers[component.kind].check_now(component)):
+        if fault.in_maintenance and not (yield from unit.drivers[component.kind].check_repaired(component)):
             del self._env.faults[component.name]
             unit.checks.start(component)
             return
@@ -288,10 +289,10 @@ class UnitSteps:
                 text = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
                 unit.has_failed_stop = True
-            # A failed stop normally gets the node fenced. Mounts are exempt, because even an open shell can
-            # keep a file system busy. Proxied components are exempt, because they might run on another
-            # machine.
-            if component.kind not in (Kind.MOUNT, Kind.EXTERNAL):
+            # A failed stop normally gets the node fenced. Proxied components are exempt, because they might
+            # run on another machine.
+            is_merely_busy = component.kind is Kind.MOUNT and not frees_busy_mounts(env.host.programs)
+            if component.kind is not Kind.EXTERNAL and not is_merely_busy:
                 unit.neighbours.unstoppable.add(component.name)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
         unit.has_failed_stop = False

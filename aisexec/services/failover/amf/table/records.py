@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec_ipc.layouts.amf import Entity, HaState, Presence
 
@@ -55,6 +55,10 @@ class PendingStep(NamedTuple):
     since: int
 
 
+IS_BUSY: Final = " is still busy: "
+"""Follows a step's name in the reason of a `Trouble` while the step's stop waits for something."""
+
+
 class Trouble(NamedTuple):
     """A problem of a unit that keeps its assignments nevertheless. See `messages.TroubleReport`."""
 
@@ -62,6 +66,11 @@ class Trouble(NamedTuple):
     has_failed: bool
     is_unknown: bool
     since: int
+
+    @property
+    def holds_up_stop(self) -> bool:
+        """True if the reason says what a stop is waiting for."""
+        return IS_BUSY in self.reason
 
 
 class Failback(IntEnum):
