@@ -46,5 +46,6 @@ timeout = duration(default=None, min=1000, unit=ms, change=reload)
 # The default is yes, except for agents without a usable status, such as fence_kdump and fence_sbd.
 status = choice('yes', 'no', default=None, change=reload)
 # With yes, each node runs the agent with action=on before it starts services. This gives the node access to
-# the shared storage (unfencing). The default is yes for fence_scsi and fence_mpath.
+# the shared storage (unfencing). The default is yes if the agent's metadata asks for it, as that of
+# fence_scsi, fence_mpath and fence_brocade does.
 unfence = choice('yes', 'no', default=None, change=reload)

@@ -21,6 +21,7 @@ from tests.harness.wait import wait_until
 
 AGENT = """#!/bin/sh
 while IFS='=' read -r name value; do eval "$name=\\$value"; done
+[ "$action" != metadata ] || exit 0
 state=$dir/$device.$nodename
 [ ! -e "$dir/broken" ] || { echo "Unable to connect/login to fencing device" >&2; exit 1; }
 [ "$action" = status ] || echo "$device $nodename $action" >>"$dir/calls"

@@ -14,6 +14,7 @@ AGENT = """\
 while read -r line; do
     case $line in action=*) action=${line#*=} ;; nodename=*) node=${line#*=} ;; esac
 done
+[ "$action" != metadata ] || exit 0
 echo "$action $node" >>PLACE/actions
 [ "$action" = status ] && [ -e "PLACE/$node.off" ] && exit 2
 exit 0

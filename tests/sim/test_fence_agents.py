@@ -6,8 +6,11 @@ import pytest
 
 from aisexec.icmap import text, u32
 from aisexec.services.fencing.device_tests import RETEST_INTERVAL
+from aisexec.services.fencing.tasks import RETRY_MAX
+from aisexec_tools.sim.cluster import fence_devices
 from aisexec_tools.sim.services.amf.fenced import device_keys
-from tests.sim.test_amf_fencing import three, two
+from tests.harness.failover import Failover
+from tests.sim.test_amf_fencing import WEB, events, three, two
 from tests.sim.test_fence_levels import ledger
 
 pytestmark = pytest.mark.tier("ci")
@@ -138,3 +141,57 @@ def test_power_failure_during_a_test_does_not_discredit_the_device(seconds):
 def test_missing_machine_does_not_shorten_a_failover(value, is_asked):
     fencing = ledger(two(only(f"fence_virsh missing_as_off={value}")), "beta").fences.fencing
     assert (fencing.ask_is_off(1, "alpha", print) is not None) == is_asked
+
+
+# Agents whose metadata asks for unfencing.
+
+PORT = "fence_port"
+AUTOMATIC = 0, '<action name="on" automatic="1"/>'
+
+
+def with_port(monkeypatch, answer=AUTOMATIC, **keys):
+    monkeypatch.setattr(fence_devices, "UNFENCING", {PORT})
+    cluster = Failover(WEB, 3, {**only(PORT), **keys})
+    set_metadata(cluster, answer)
+    assert cluster.start().runs("web", "alpha")
+    return cluster
+
+
+def set_metadata(cluster, answer):
+    for node in cluster.nodes.values():
+        node.guard.health.fence_metadata[PORT] = answer
+
+
+@pytest.mark.tier("test")
+def test_agent_that_asks_for_unfencing_gets_it_before_any_start_and_after_a_fence(monkeypatch):
+    cluster = with_port(monkeypatch)
+    assert 1 in cluster.fence_devices.registered
+    cluster.pass_time(1)
+    assert [one.event for one in events(cluster, 0)] == ["runs"]
+    cluster.partition([1], [2, 3])
+    assert cluster.runs("web", "beta")
+    assert cluster.fence_devices.registered == {2, 3}
+    cluster.partition([1, 2, 3])
+    assert cluster.wait(lambda: 1 in cluster.fence_devices.registered, 20)
+
+
+def test_agent_that_asks_for_unfencing_cuts_no_power_even_if_that_is_declined(monkeypatch):
+    cluster = with_port(monkeypatch, **{"amf.fence_device.0.unfence": text("no")})
+    assert cluster.fence_devices.registered == set()
+    assert not ledger(cluster, "beta").fences.fencing.config.can_power_off(1)
+
+
+def test_services_outlive_a_daemon_that_has_yet_to_read_the_metadata(monkeypatch):
+    cluster = with_port(monkeypatch)
+    cluster.pass_time(1)
+    since = cluster.now
+    cluster.node("alpha").guard.restart("upgrade")
+    cluster.pass_time(15)
+    assert (events(cluster, since), cluster.running("web")) == ([], ["alpha"])
+
+
+def test_agent_that_is_installed_later_is_asked_again(monkeypatch):
+    cluster = with_port(monkeypatch, answer=(127, "No such file or directory"))
+    assert cluster.fence_devices.registered == set()
+    set_metadata(cluster, AUTOMATIC)
+    assert cluster.wait(lambda: cluster.fence_devices.registered == {1, 2, 3}, RETRY_MAX + 10)

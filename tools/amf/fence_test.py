@@ -105,7 +105,7 @@ def _run(device: Device, action: str) -> Ran:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         cwd=command.directory,
-        env=environment,
+        env={**environment, **command.env},
         start_new_session=True,
     ) as process:
         try:

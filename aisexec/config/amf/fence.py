@@ -12,7 +12,13 @@ from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, nearest
 from aisexec.config.secrets import has_password
-from aisexec.services.fencing.fence_agents import POISON_PILL, SECRET_OPTION, read_agent, split_options
+from aisexec.services.fencing.fence_agents import (
+    POISON_PILL,
+    SECRET_OPTION,
+    read_agent,
+    split_options,
+    wants_unfencing,
+)
 from aisexec.services.fencing.fence_topology import (
     DEFAULT_DEVICE,
     Device,
@@ -33,7 +39,7 @@ SHORTEST_FENCE_MS: Final = 1000
 
 _WITH_OPTIONS: Final = ("fence", "agent", "node")
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]+")
-_ACTION: Final = re.compile(r"""<action\b[^>]*\bname=["']([\w-]+)["']([^>]*)>""")
+_ACTION: Final = re.compile(r"""<action\b[^>]*\bname=["']([\w-]+)["']""")
 
 
 def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
@@ -195,6 +201,10 @@ class _FenceCheck:
                 problems.warning(where, text, "remove it; the status shows only that a message is written")
             if device.unfences and not device.has_status:
                 problems.error(where, f"{device.label} needs its status for unfencing", "remove 'status: no'")
+            is_declined = section is not self._amf and section.value("unfence") == "no"
+            if wants_unfencing(self._metadata[device.program]) and (is_declined or not device.has_status):
+                text = f"{device.label} protects nothing without unfencing (node {name})"
+                problems.warning(where, text, "remove 'unfence: no' and 'status: no'")
             for what, write in _mistakes(device, self._metadata[device.program], _written(section, target)):
                 problems.warning(where, f"{device.label} {what} (node {name})", write)
 
@@ -232,12 +242,10 @@ def _mistakes(device: Device, metadata: str, is_plug_written: bool) -> Iterator[
                 f"is killed after {device.timeout:g} s, before its {name} is over",
                 "raise the fence timeout",
             )
-    actions = dict(_ACTION.findall(metadata))
+    actions = set(_ACTION.findall(metadata))
     if actions and device.has_status and "status" not in actions:
         yield "has no action 'status'", "write 'status: no' in a fence_device section"
     if "reboot" in actions and "off" not in actions and device.fence_action(is_alone=True) == "off":
         yield "has no action 'off'", "write 'action=reboot' and 'status: no', and give it a level of its own"
     if device.takes_missing_for_off:
         yield "counts a machine that it cannot find as fenced", "remove missing_as_off unless you need it"
-    if 'automatic="1"' in actions.get("on", "") and not device.unfences:
-        yield "protects nothing without unfencing", "write 'unfence: yes' in a fence_device section"

@@ -13,11 +13,12 @@ from typing import ClassVar, Final
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change
 from aisexec.services.base.messages import EXEC_HEADER
-from aisexec.services.base.programs import ProgramEvent
+from aisexec.services.base.programs import Clean, ProgramEvent, Resumed
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.base.timers import Alarm
 from aisexec.services.base.typed_json import plain, typed
 from aisexec.services.fencing import messages
+from aisexec.services.fencing.agent_metadata import AgentMetadata
 from aisexec.services.fencing.device_tests import DeviceTests
 from aisexec.services.fencing.fence_topology import TEST_REQUEST_KEY, Device, Topology
 from aisexec.services.fencing.history import FenceHistory
@@ -39,6 +40,7 @@ class FenceMonitor(Service):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.tasks = Tasks(context)
+        self.metadata = AgentMetadata(self.tasks)
         self.history = FenceHistory(context)
         self.departures: dict[int, Departure] = {}
         """What is known about the absent nodes since they were last in a term."""
@@ -66,6 +68,12 @@ class FenceMonitor(Service):
     def misreports(self, nodeid: int, device: Device) -> bool:
         """Return True if a test on this node has shown that a device calls a running node off."""
         return self._tests.misreporting.get((nodeid, device.name)) == (device.argv, device.options)
+
+    @property
+    def is_quiet(self) -> bool:
+        """True if this node has a term, and no member has reported that it is fencing a node."""
+        is_busy = self._is_fencing or any(one.is_fencing for one in self._reports.values())
+        return self._has_term and not (is_busy or self._is_ring_lost)
 
     # Inputs from the ledger.
 
@@ -123,6 +131,8 @@ class FenceMonitor(Service):
 
     def on_guard_event(self, event: ProgramEvent) -> None:
         self.tasks.on_guard_event(event)
+        if isinstance(event, Clean | Resumed):
+            self.metadata.on_guard_ready()
 
     def on_leaving(self) -> bool:
         self._is_leaving = True
@@ -130,9 +140,7 @@ class FenceMonitor(Service):
         return False
 
     def _update_tests(self) -> None:
-        is_busy = self._is_fencing or any(one.is_fencing for one in self._reports.values())
-        may_test = self._has_term and not (is_busy or self._is_ring_lost or self._is_leaving)
-        self._tests.follow(self._names if may_test else {}, self._assigned)
+        self._tests.follow(self._names if self.is_quiet and not self._is_leaving else {}, self._assigned)
 
     # Membership changes.
 

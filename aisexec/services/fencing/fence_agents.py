@@ -58,7 +58,10 @@ ALREADY_OFF: Final = "Success: Already OFF"
 """What agents print if `off` has done nothing, because their own status was "off"."""
 
 UNFENCING: Final = frozenset({"fence_scsi", "fence_mpath"})
-"""The agents that protect nothing until each node has run their action `on` for itself."""
+"""The agents that protect nothing until each node has run their action `on` for itself.
+
+Other agents are recognised by their metadata, see `wants_unfencing`.
+"""
 
 FABRIC: Final = frozenset(
     {
@@ -89,6 +92,17 @@ REPORTS_RUNNING_NODE_OFF: Final = "reports a running node as off; check the plug
 USAGE_HINT: Final = "for usage"
 """The end of the line with which agents follow up an error. Only the last line of their output is shown."""
 
+INNER_TIMEOUTS: Final = frozenset({"power_timeout", "shell_timeout", "login_timeout"})
+"""The options with which an agent gives up by itself, by default after 20, 3 and 5 seconds."""
+
+WITHOUT_INNER_TIMEOUTS: Final = {"PCMK_service": "pacemaker-fenced"}
+"""The environment in which agents turn those timeouts off, because their caller has one (lib/fencing.py.py).
+
+Unlike the option `disable_timeout`, it is no error for an agent that does not know it.
+"""
+
+_AUTOMATIC_ON: Final = re.compile(r"""<action(?=[^>]*\sname=["']on["'])[^>]*\sautomatic=["'](?:1|true)["']""")
+
 
 class Agent(NamedTuple):
     """A configured fence agent."""
@@ -104,6 +118,11 @@ def agent_input(options: Mapping[str, str], node: str, action: str) -> str:
     """Return an agent's standard input for an action on a node."""
     given = {**options, "action": action, "nodename": options.get("nodename") or node}
     return "".join(f"{name}={value}\n" for name, value in given.items())
+
+
+def wants_unfencing(metadata: str) -> bool:
+    """Return True if an agent's metadata asks for the action `on` before a node runs services."""
+    return _AUTOMATIC_ON.search(metadata) is not None
 
 
 def hide_secrets(output: str, options: Mapping[str, str]) -> str:

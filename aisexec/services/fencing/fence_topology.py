@@ -7,6 +7,7 @@ Levels are tried in turn until one succeeds, and a level succeeds if all its dev
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from enum import StrEnum
 from itertools import count, takewhile
 from typing import Final, NamedTuple
@@ -30,6 +31,9 @@ REQUEST_KEY: Final = "runtime.aisexec.fence_request."
 
 TEST_REQUEST_KEY: Final = "runtime.fence_test"
 """The cmap key that `aisctl node fence-test` changes, so that the daemons test the devices, too."""
+
+UNFENCING_AGENTS_KEY: Final = "runtime.aisexec.unfencing_agents"
+"""The cmap key with the fence agents whose metadata asks for unfencing, one on each line."""
 
 
 class RequestState(StrEnum):
@@ -64,6 +68,8 @@ class Device(NamedTuple):
     """True if the device cuts off storage and not power, and the node has to run `on` for itself."""
     reboots: bool = False
     """True if the node is to be powered on again after it has been fenced."""
+    wants_unfencing: bool = False
+    """True if the agent's metadata asks for unfencing. Only a running daemon knows that."""
 
     @property
     def program(self) -> str:
@@ -78,7 +84,7 @@ class Device(NamedTuple):
     def cuts_power(self) -> bool:
         """False if the node keeps running when this device has fenced it."""
         is_storage = self.unfences or self.kind in fence_agents.UNFENCING | fence_agents.FABRIC
-        return not (is_storage or self.is_heuristic)
+        return not (is_storage or self.wants_unfencing or self.is_heuristic)
 
     @property
     def is_heuristic(self) -> bool:
@@ -89,6 +95,11 @@ class Device(NamedTuple):
     def needs_crash_dump(self) -> bool:
         """True if the device fences only a node whose kernel has crashed."""
         return self.kind in fence_agents.CRASH_DUMP
+
+    @property
+    def needs_on_if_interrupted(self) -> bool:
+        """True if an unfinished fence can leave off a node that is to be rebooted, and `on` repairs that."""
+        return self.reboots and self.kind not in fence_agents.WITHOUT_OFF | fence_agents.POISON_PILL
 
     @property
     def takes_missing_for_off(self) -> bool:
@@ -117,7 +128,9 @@ class Device(NamedTuple):
             assert action == "off"
             return Command((*self.argv, self.node), {}, keeps=False, leased=False)
         stdin = agent_input(self.options, self.node, action)
-        return Command(self.argv, {}, keeps=False, leased=False, input=stdin)
+        has_own_timeout = not fence_agents.INNER_TIMEOUTS.isdisjoint(self.options)
+        env = {} if has_own_timeout else fence_agents.WITHOUT_INNER_TIMEOUTS
+        return Command(self.argv, env, keeps=False, leased=False, input=stdin)
 
     def clean_output(self, output: str) -> str:
         """Return a command's output without passwords. Any argument of a custom command may be one."""
@@ -143,6 +156,15 @@ class Topology:
     def is_configured(self) -> bool:
         """True if there is a fence device for any node."""
         return bool(self._values.text("amf.fence") or self._values.text(f"{DEVICE_PREFIX}0.agent"))
+
+    def agents(self) -> list[str]:
+        """Return the programs of all fence agents. A command that cannot be parsed is left out."""
+        found = set()
+        for key in ("amf.fence", *(prefix + "agent" for prefix in self._device_prefixes())):
+            with suppress(ValueError):
+                if agent := read_agent(self._values.text(key)):
+                    found.add(agent.program)
+        return sorted(found)
 
     def devices(self, target: Target) -> dict[str, Device]:
         """Return the devices that can fence a node, by name. Raise ValueError for open quotes."""
@@ -207,11 +229,13 @@ class Topology:
             options.setdefault("disable_timeout", "1")  # or it gives up after 30 s, whatever msgwait is
         if options.get("missing_as_off", "").lower() in ("0", "no", "off", "false"):
             del options["missing_as_off"]  # agents only test whether the option is there
-        unfences = switch("unfence", kind in fence_agents.UNFENCING)
         has_status = switch("status", kind not in fence_agents.WITHOUT_STATUS)
         if kind in fence_agents.POISON_PILL:  # no setting may make a message count as its effect
             has_status, options["method"] = False, "cycle"
+        wants_unfencing = agent.program in values.text(UNFENCING_AGENTS_KEY).splitlines()
+        unfences = switch("unfence", kind in fence_agents.UNFENCING or (wants_unfencing and has_status))
         device = Device(name, target.name, (agent.program,), options, timeout, has_status, unfences)
+        device = device._replace(wants_unfencing=wants_unfencing)
         # The action `on` would reconnect a node that is still running.
         can_reboot = device.cuts_power and kind not in fence_agents.WITHOUT_REBOOT
         return device._replace(reboots=agent.action == "reboot" and can_reboot)

@@ -18,6 +18,7 @@ from aisexec.services.base.service import Context
 from aisexec.services.fencing.engine import FenceMonitor
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, POISON_PILL
 from aisexec.services.fencing.fence_topology import Device, Level, Target, Topology
+from aisexec.services.fencing.power_restore import PowerRestore
 from aisexec.services.fencing.tasks import (
     POLL_INTERVAL,
     RETRY_MAX,
@@ -37,6 +38,9 @@ STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""
 
 STATUS_POLL_INTERVAL: Final = 0.5
+
+QUERY_COMPONENT: Final = "fence-query="
+"""The prefix of the name under which the guard runs a query, so that cancelling a fence does not kill it."""
 
 POISON_PILL_TIMEOUT: Final = 600.0
 """The seconds that a device gets at least to repeat a message. It has just answered, and a shorter timeout
@@ -121,7 +125,7 @@ class Hooks(NamedTuple):
 class Fence:
     """The attempts to fence one node."""
 
-    def __init__(self, tasks: Tasks, target: Target, hooks: Hooks) -> None:
+    def __init__(self, tasks: Tasks, target: Target, hooks: Hooks, restore: PowerRestore) -> None:
         self._tasks = tasks
         self._context = tasks.context
         self._config = FenceConfig(tasks.context)
@@ -134,8 +138,7 @@ class Fence:
         """True if the node is fenced on request, and not because the ledger waits for it."""
         self.on_done: list[Callable[[str], None]] = []
         """The callbacks for the outcome of the current attempt: why it has failed, or an empty string."""
-        self._switched_off: dict[str, Device] = {}
-        """The devices that have to be switched on again when the node has been fenced."""
+        self._restore = restore
         self._is_powered_off = self._must_power_off = False
         self._reason = "node lost"
         self._level: Level = ()
@@ -155,6 +158,7 @@ class Fence:
             yield from steps
             yield Notify(partial(self._on_active, self, False))
 
+        self._restore.cancel()
         self._on_active(self, True)
         self._task = Task(self._tasks, f"fence={self._target.name}", to_the_end())
         self._task.resume()
@@ -162,6 +166,7 @@ class Fence:
     def cancel(self) -> None:
         """Stop trying to fence the node."""
         self._task.cancel()
+        self._restore.start()
         self._on_active(self, False)
         self._report("" if self.has_succeeded else "the membership has changed meanwhile")
 
@@ -210,6 +215,7 @@ class Fence:
         if problem:
             context.log(LOG_ERR, f"Fencing {name} failed: {problem}")
             self._add_to_history("could not be fenced by", problem)
+            self._restore.start()
             yield Notify(partial(self._report, problem))
         else:  # a member that has only lost its storage unfences itself again
             yield from self._finish(is_proof=self._is_powered_off or not was_member)
@@ -223,9 +229,11 @@ class Fence:
         if is_proof:
             yield Notify(partial(self._on_fenced, nodeid, self._is_powered_off))
         yield Notify(partial(self._report, ""))
-        for device in self._switched_off.values():
+        # The devices of other levels may not answer, so they come last.
+        for device in sorted(self._restore.devices.values(), key=lambda one: one not in self._level):
             if problem := problem_of(device, (yield from act(device, "on"))):
                 log(LOG_NOTICE, f"Could not power {name} on again after fencing: {problem}")
+            del self._restore.devices[device.name]
 
     def _try_levels(self) -> Steps:
         """Make one attempt. Return why the node cannot be assumed to be fenced, or an empty string."""
@@ -251,15 +259,14 @@ class Fence:
     def _try_level(self, level: Level) -> Steps:
         for device in level:
             action = device.fence_action(is_alone=len(level) == 1)
-            # Without a term, the node may be in the ring that is forming.
-            result = yield from act(device, action, self._may_run)
+            result = yield from self._switch(device, action)
             problem = problem_of(device, result)
             if not (problem or device.has_status) and ALREADY_OFF in result.output:
                 problem = yield from self._complete_earlier_attempt(device)
             if problem:
                 return problem
             if device.reboots and action == "off":
-                self._switched_off[device.name] = device
+                self._restore.devices[device.name] = device
             if device.has_status and (problem := (yield from self._verify(device))):
                 return problem
         switches = [one for one in level if one.cuts_power]
@@ -267,6 +274,20 @@ class Fence:
             text = f"{switches[0].label} has reported the node as off while it was running"
             return f"{text}, so its success proves nothing; check the plug or address"
         return ""
+
+    def _switch(self, device: Device, action: str) -> Steps:
+        """Run the action that fences the node. The device counts as switched off until its agent exits."""
+        switched_off = self._restore.devices
+        # Without a term, the node may be in the ring that is forming.
+        while not self._may_run():
+            yield Sleep(POLL_INTERVAL)
+        is_first = device.needs_on_if_interrupted and device.name not in switched_off
+        if is_first:
+            switched_off[device.name] = device
+        result = yield from act(device, action, self._may_run)
+        if is_first and not result.timed_out:
+            del switched_off[device.name]
+        return result
 
     def _complete_earlier_attempt(self, device: Device) -> Steps:
         """Follow up an `off` that has relied on a status which is not trusted. Return the problem, if any.
@@ -302,7 +323,7 @@ class PowerQuery:
     def __init__(self, tasks: Tasks, levels: list[Level], on_answer: Callable[[bool], None]) -> None:
         self._on_answer = on_answer
         self._open = len(levels)
-        self._tasks = [Task(tasks, f"fence={level[0].node}", self._ask(level)) for level in levels]
+        self._tasks = [Task(tasks, QUERY_COMPONENT + level[0].node, self._ask(level)) for level in levels]
         for task in self._tasks:
             task.resume()
 
@@ -341,6 +362,9 @@ class Fencing:
         self._hooks = Hooks(may_run, on_fenced, self._on_active, record, monitor.misreports)
         self._fences: dict[int, Fence] = {}
         self._active: set[Fence] = set()
+        self._restores: dict[int, PowerRestore] = {}
+        self.kept_off: Set[int] = frozenset()
+        """The nodes that some member has to fence, or that another fence or an operator has powered off."""
 
     def _on_active(self, fence: Fence, is_active: bool) -> None:
         self._active = self._active | {fence} if is_active else self._active - {fence}
@@ -410,8 +434,15 @@ class Fencing:
     def _new_fence(self, target: Target) -> Fence:
         if target.nodeid in self._fences:  # it has succeeded, and must not power the node on any more
             self._fences[target.nodeid].cancel()
-        fence = self._fences[target.nodeid] = Fence(self.tasks, target, self._hooks)
+        if target.nodeid not in self._restores:
+            is_safe = partial(self._may_power_on, target.nodeid)
+            self._restores[target.nodeid] = PowerRestore(self.tasks, target, is_safe)
+        restore = self._restores[target.nodeid]
+        fence = self._fences[target.nodeid] = Fence(self.tasks, target, self._hooks, restore)
         return fence
+
+    def _may_power_on(self, nodeid: int) -> bool:
+        return self._hooks.may_run() and self._monitor.is_quiet and nodeid not in self.kept_off
 
     def cancel(self, nodeid: int) -> None:
         """Stop fencing a node. An operation that has succeeded may still power the node on again."""

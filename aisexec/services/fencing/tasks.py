@@ -103,15 +103,15 @@ class Task:
         context.machine.programs.run(self._request, self._component, command, step.device.timeout)
 
     def cancel(self, *, kills: bool = False) -> None:
-        """End the coroutine, and with `kills` its command. A change of a node's access to storage must not
-        take effect later, and is always killed.
+        """End the coroutine, and with `kills` its command. A command that switches power or access to storage
+        must not take effect later, and is always killed.
         """
         if self._pause is not None:
             self._pause.cancel()
         self._tasks.awaiting.pop(self._request, None)
         self._steps.close()
         running, self.running = self.running, None
-        if running is not None and (kills or (running.device.unfences and running.action != "status")):
+        if running is not None and (kills or running.action in ("off", "on", "reboot")):
             self._tasks.context.machine.programs.stop(self._tasks.next_request(), self._component, 0.0)
 
 

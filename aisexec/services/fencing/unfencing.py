@@ -10,6 +10,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from aisexec.services.fencing.agent_metadata import AgentMetadata
 from aisexec.services.fencing.fence_agents import IS_OFF, IS_ON
 from aisexec.services.fencing.fence_topology import Device, Target, Topology
 from aisexec.services.fencing.tasks import (
@@ -65,8 +66,11 @@ class LocalServices(NamedTuple):
 class Unfencing:
     """Keeps this node unfenced, and tells AMF whether services may start."""
 
-    def __init__(self, tasks: Tasks) -> None:
+    def __init__(self, tasks: Tasks, metadata: AgentMetadata) -> None:
         self._tasks = tasks
+        self._metadata = metadata
+        metadata.on_read = self._on_metadata
+        self._here = Target(0, "")
         self._context = tasks.context
         self.services = LocalServices()
         self._devices: list[Device] = []
@@ -81,7 +85,8 @@ class Unfencing:
     @property
     def is_pending(self) -> bool:
         """True while services have to wait for unfencing, or for the check that it is not needed."""
-        return bool(self._devices) and self._access is not Access.CONFIRMED and not self.problem
+        is_due = bool(self._devices) and self._access is not Access.CONFIRMED and not self.problem
+        return is_due or self._metadata.is_pending
 
     @property
     def problem(self) -> str:
@@ -92,14 +97,25 @@ class Unfencing:
 
     def configure(self, here: Target) -> None:
         """Read this node's devices. One that is new, or protects other storage than before, needs `on`."""
+        self._here = here
+        self._metadata.configure()
+        self._read_devices(if_new=Access.FENCED)
+
+    def _on_metadata(self) -> None:
+        # An earlier daemon may have unfenced the node, for services that have outlived it.
+        self._read_devices(if_new=Access.IN_DOUBT)
+
+    def _read_devices(self, *, if_new: Access) -> None:
+        self._publish_soon()
         try:
-            levels = Topology(self._context.map).levels(here)
+            levels = Topology(self._context.map).levels(self._here)
         except ValueError:  # only a change of cmap can cause this, and fencing reports it
             return
         devices = list({one.name: one for level in levels for one in level if one.unfences}.values())
         if devices != self._devices:
-            if self._access is not Access.UNKNOWN and not _storage(devices) <= _storage(self._devices):
-                self._access = Access.FENCED
+            is_new = not _storage(devices) <= _storage(self._devices)
+            if is_new and self._access in (Access.IN_DOUBT, Access.CONFIRMED):
+                self._access = if_new
             self._devices, self._failure = devices, ""
             self._restart()
 
@@ -116,7 +132,7 @@ class Unfencing:
 
     def on_services_resumed(self) -> None:
         """Note that services have outlived an earlier daemon, which has unfenced this node for them."""
-        if self._access is Access.UNKNOWN and self._devices:
+        if self._access is Access.UNKNOWN and (self._devices or self._metadata.is_pending):
             self._access = Access.IN_DOUBT
             self._restart()
 
@@ -127,6 +143,9 @@ class Unfencing:
         if self._devices and self._term is not None:
             self._task = Task(self._tasks, f"unfence={self._devices[0].node}", self._keep_unfenced())
             self._task.resume()
+        self._publish_soon()
+
+    def _publish_soon(self) -> None:
         if (self.is_pending, self.problem) != self._published:  # the ledger may be in the middle of a change
             self._context.call_later(0.0, self._publish)
 

@@ -51,7 +51,7 @@ class Fences:
         self._update = update
         self.decision = Decision()
         self.fencing = Fencing(monitor, lambda: self.decision.term is not None, self._on_fenced, self._record)
-        self.unfencing = Unfencing(self.fencing.tasks)
+        self.unfencing = Unfencing(monitor.tasks, monitor.metadata)
         self.power_status = PowerStatus(context, self.fencing, self._power_status_candidates, update)
         self._member_fences = MemberFences(context, self.fencing, update)
         self.is_leader: Callable[[str], bool] = lambda name: False
@@ -229,6 +229,7 @@ class Fences:
         self._note_failed_stops({one for one in statuses if decision.term and statuses[one].has_failed_stop})
         to_remove = set(filter(self.is_to_be_removed, self.failed_stops))
         candidates = dict(self._candidates())
+        self.fencing.kept_off = candidates.keys() | to_remove | self.known_off | self.confirmed_off
         self._assign_tests(is_fence_due=bool(candidates or to_remove))
         starts = candidates if context.nodeid == self._fencer(without=to_remove) else None
         if not decision.is_deciding:

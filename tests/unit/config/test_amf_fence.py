@@ -153,7 +153,10 @@ def test_status_and_unfencing_are_checked_against_the_metadata():
     metadata = METADATA + '<action name="on" on_target="1" automatic="1"/>\n<action name="off" />'
     found = " ".join(checked(device("a"), describe_agent=lambda program: metadata)[1])
     assert "write 'status: no'" in found
-    assert "write 'unfence: yes'" in found
+    assert "without unfencing" not in found
+    for line in ("unfence: no", "status: no"):
+        warnings = checked(device("a", "fence_example", line), describe_agent=lambda program: metadata)[1]
+        assert "protects nothing without unfencing" in " ".join(warnings)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from aisexec.config.fence_keys import fence_topology
+from aisexec.services.fencing.fence_agents import wants_unfencing
 from aisexec_tools.aisctl import changing
 from aisexec_tools.aisctl.redaction import Redactor
 from tests.unit.config.test_amf_fence import METADATA, checked, device
@@ -89,3 +90,29 @@ def test_secret_reaches_the_agent_and_nobody_else(command, name, value):
 def test_rest_of_an_unquoted_password_is_hidden_when_the_agent_quotes_it():
     one = first_device("fence_ipmilan password=one Canary")
     assert "Canary" not in one.clean_output("Parse error: Ignoring unknown option 'Canary=1'")
+
+
+@pytest.mark.parametrize(
+    ("agent", "env"),
+    [
+        ("fence_apc", {"PCMK_service": "pacemaker-fenced"}),
+        ("fence_apc --login-timeout 9", {}),
+        ("fence_apc power_timeout=40", {}),
+    ],
+)
+def test_inner_timeouts_are_off_unless_one_is_set(agent, env):
+    assert first_device(agent).command("off").env == env
+
+
+@pytest.mark.parametrize(
+    ("actions", "expected"),
+    [
+        ('<action name="on" automatic="1"/>', True),
+        ('<action name="on" on_target="1" automatic="1"/>', True),
+        ("<action automatic='true' name='on'/>", True),
+        ('<action name="on" automatic="0"/><action name="off" automatic="1"/>', False),
+        ("", False),
+    ],
+)
+def test_unfencing_is_read_from_the_action_on(actions, expected):
+    assert wants_unfencing(actions) is expected

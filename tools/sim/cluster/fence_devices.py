@@ -14,6 +14,7 @@ from aisexec.config.types.cluster import Node as Named
 from aisexec.services.base.programs import Command
 from aisexec.services.fencing.device_tests import TEST_COMPONENT
 from aisexec.services.fencing.fence_agents import ALREADY_OFF, IS_OFF, IS_ON, UNFENCING, read_agent
+from aisexec.services.fencing.fencer import QUERY_COMPONENT
 from aisexec_tools.sim.cluster.machine import host_name
 
 HANGS: Final = float("inf")
@@ -22,7 +23,7 @@ FAILED: Final = 1
 
 SUPPLIES: Final = 2
 
-FENCE_COMPONENTS: Final = ("fence=", "unfence=", TEST_COMPONENT)
+FENCE_COMPONENTS: Final = ("fence=", "unfence=", TEST_COMPONENT, QUERY_COMPONENT)
 """The prefixes of the component names under which the ledger runs fence commands."""
 
 

@@ -23,6 +23,8 @@ class NodeHealth:
         """The names of the node checks whose commands fail."""
         self.missing_units: set[str] = set()
         self.oneshot_units: set[str] = set()
+        self.fence_metadata: dict[str, tuple[int, str]] = {}
+        """The exit status and output of the action `metadata`, by fence agent."""
         self.dead_links: set[str] = set()
         """The links without a carrier, each named by its device or else by its virtual IP."""
         self._watches: dict[int, str] = {}
@@ -56,6 +58,8 @@ class NodeHealth:
         if argv[: len(SHOW_LOAD_STATE)] == SHOW_LOAD_STATE:
             units = argv[len(SHOW_LOAD_STATE) :]
             return 0, "\n\n".join("not-found" if one in self.missing_units else "loaded" for one in units)
+        if component.startswith("metadata=") and argv[0] in self.fence_metadata:
+            return self.fence_metadata[argv[0]]
         if argv[: len(SHOW_UNIT_TYPE)] == SHOW_UNIT_TYPE:
             return 0, "\n\n".join(map(self._properties, argv[len(SHOW_UNIT_TYPE) :]))
         if argv[:2] in (("systemctl", "start"), ("systemctl", "stop")) and argv[-1] in self.missing_units:

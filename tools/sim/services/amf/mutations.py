@@ -134,7 +134,7 @@ def _amf_one_supply() -> Patches:
 
 @mutation("amf-not-unfenced", "services start on a node that has not unfenced itself", "failover unfences")
 def _amf_not_unfenced() -> Patches:
-    return [(Unfencing, "configure", lambda self, here: None)]
+    return [(Unfencing, "_read_devices", lambda self, if_new: None)]
 
 
 @mutation("amf-lets-go", "with two_node, a node stops its services when its peer is lost", "failover keeps")

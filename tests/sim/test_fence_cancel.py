@@ -1,0 +1,104 @@
+"""A fence that is cancelled or fails: its agent is killed, and `action=reboot` leaves no node off."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.icmap import text
+from aisexec.services.fencing.fencer import Fencing
+from aisexec.services.fencing.power_restore import RESTORE_TIMEOUT, SETTLE_TIME
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.services.amf.fenced import device_keys
+from tests.sim.test_amf_fencing import three
+from tests.sim.test_fence_levels import ledger, levels
+
+pytestmark = pytest.mark.tier("ci")
+
+
+def actions(cluster):
+    return [action for _, action in cluster.fence_devices.switched]
+
+
+def fencing_of(cluster):
+    return ledger(cluster, "beta").fences.fencing
+
+
+def cut_off_alpha(keys, delay=3.0):
+    cluster = three(keys)
+    cluster.fence_devices.delay = delay
+    cluster.partition([1], [2, 3])
+    assert cluster.wait(lambda: fencing_of(cluster).progress(1), 10)
+    return cluster
+
+
+@pytest.mark.tier("test")
+@pytest.mark.parametrize(("agent", "expected"), [("fence_apc", []), ("fence_apc action=reboot", ["on"])])
+def test_node_that_returns_before_the_device_acts_stays_on(agent, expected):
+    cluster = cut_off_alpha(device_keys({"pdu": agent}, "pdu"))
+    cluster.partition([1, 2, 3])
+    cluster.pass_time(SETTLE_TIME + 10)
+    assert (actions(cluster), cluster.node("alpha").incarnation[1]) == (expected, 0)
+
+
+def test_node_whose_fence_is_cancelled_before_the_status_is_powered_on():
+    keys = {**device_keys({"pdu": "fence_apc action=reboot"}, "pdu"), "amf.fence_required": text("no")}
+    cluster = cut_off_alpha(keys, delay=0.2)
+    cluster.fence_devices.delay = 30.0  # only the status is slow, so the lease expires first
+    assert cluster.runs("web", "beta")
+    assert (actions(cluster), fencing_of(cluster).progress(1)) == (["off"], "")
+    cluster.fence_devices.delay = 0.2
+    assert cluster.wait(lambda: cluster.node("alpha").powered, SETTLE_TIME + 1)
+
+
+def test_node_that_an_operator_has_confirmed_off_stays_off():
+    cluster = cut_off_alpha(device_keys({"pdu": "fence_apc action=reboot"}, "pdu"))
+    cluster.node("alpha").power_off()
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(SETTLE_TIME + 10)
+    assert actions(cluster) == []
+
+
+def half_fenced():
+    """Return a cluster in which beta has switched off one of alpha's two power supplies."""
+    cluster = cut_off_alpha(levels("pdu_a + pdu_b"), delay=0.2)
+    cluster.fence_devices.unreachable = {"b"}
+    assert cluster.wait(lambda: "failed so far" in fencing_of(cluster).progress(1), 10)
+    assert actions(cluster) == ["off"]
+    return cluster
+
+
+def test_power_supply_of_a_node_that_returns_is_switched_on_again():
+    cluster = half_fenced()
+    cluster.partition([1, 2, 3])
+    cluster.pass_time(SETTLE_TIME + 5)
+    assert (actions(cluster)[-1], actions(cluster).count("on")) == ("on", 1)
+
+
+@pytest.mark.parametrize("is_planted", [False, True])
+def test_power_supply_stays_off_while_another_partition_may_need_that(monkeypatch, is_planted):
+    if is_planted:
+        monkeypatch.setattr(Fencing, "_may_power_on", lambda self, nodeid: True)
+    cluster = half_fenced()
+    cluster.partition([1], [2], [3])
+    cluster.pass_time(RESTORE_TIMEOUT + 10)
+    cluster.partition([1, 2, 3])
+    cluster.pass_time(10)
+    assert ("on" in actions(cluster)) is is_planted
+
+
+def test_failed_request_switches_its_devices_on_again():
+    cluster, problems = three(levels("pdu_a + pdu_b")), []
+    cluster.fence_devices.unreachable = {"b"}
+    fencing_of(cluster).request(1, "alpha", "a test", problems.append)
+    cluster.node("beta").carry_out()
+    cluster.pass_time(SETTLE_TIME + 2)
+    assert "pdu_b" in problems[0]
+    assert actions(cluster) == ["off", "on"]
+
+
+def test_message_of_a_cancelled_poison_pill_is_not_cleared():
+    cluster = cut_off_alpha(levels("sbd"))
+    cluster.partition([1, 2, 3])
+    cluster.pass_time(SETTLE_TIME + 10)
+    assert actions(cluster) == []
