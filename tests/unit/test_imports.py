@@ -138,6 +138,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.services": BELOW_SERVICES,
     "aisexec.node": {"aisexec.services", *BELOW_SERVICES},
     "aisexec_tools.sim": {
+        "aisexec_guard.core",
+        "aisexec_guard.protocol",
         "aisexec.config.types",
         "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",

@@ -1,0 +1,291 @@
+"""File systems, block devices and mount tables, with the guard's effects on them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import count
+from typing import Final
+
+from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount
+from aisexec_guard.core.events import Event, MountReleased, MountResolved, MountsChanged, MountsSeen
+from aisexec_guard.core.mount_table import Entry, MountIdentity
+from aisexec_tools.sim.guard.machine import Action, Kind, Machine, Thing
+from aisexec_tools.sim.guard.processes import Process
+
+ROOT_DISK: Final = "/dev/root"
+DISK_PREFIXES: Final = ("/dev/", "UUID=", "LABEL=", "PARTUUID=", "PARTLABEL=")
+"""Every source that begins so is a block device."""
+MOUNT_FAILED: Final = 32
+
+
+class FileSystem(Thing):
+    """A superblock. It lives while it is mounted anywhere or in use, and can write to its disk until then."""
+
+    kind = Kind.MOUNT
+    is_pinned = False
+    """True while the kernel itself uses the file system, as for a loop device or an NFS export."""
+    is_hung = False
+
+    def __init__(self, source: str, number: str, component: str) -> None:
+        super().__init__(source, component)
+        self.number = number
+        self.is_disk = not number.startswith("0:")
+        self.waiting: list[Action] = []
+        """What continues when the hung server answers, or is given up."""
+
+
+class Mount(Thing):
+    kind = Kind.MOUNT
+
+    def __init__(self, number: int, system: FileSystem, directory: str, parent: Mount | None) -> None:
+        super().__init__(directory)
+        self.id, self.system, self.directory, self.parent = number, system, directory, parent
+        self.root = "/"
+        self.users: list[Process] = []
+        self.is_attached = True
+        """False in another mount namespace, and after a lazy unmount."""
+        self.namespace: Process | None = None
+        """The process whose exit ends the other mount namespace in which this mount is."""
+
+    @property
+    def identity(self) -> MountIdentity:
+        return MountIdentity(self.id, self.system.number, self.root)
+
+
+class Mounts:
+    """Mount ids and anonymous device numbers are reused, lowest first, as Linux does."""
+
+    def __init__(self, machine: Machine, post: Callable[[Event], None], owners: Callable[[int], str]) -> None:
+        self._machine, self._post, self._owner_of = machine, post, owners
+        self._disks: dict[str, str] = {}
+        self._guard = 0
+        """Changes when the guard's process ends, together with its helpers."""
+        self.mounts: list[Mount] = []
+        self.systems: dict[str, FileSystem] = {}
+        """The live file systems by device number."""
+        self.power_off()
+
+    def power_off(self) -> None:
+        root = FileSystem(ROOT_DISK, self.disk_number(ROOT_DISK), "")
+        self.mounts, self.systems = [Mount(1, root, "/", None)], {root.number: root}
+
+    def forget_guard(self) -> None:
+        self._guard += 1
+
+    def disk_number(self, source: str) -> str:
+        """Return the number of a block device, or "" if the source is not one."""
+        if not source.startswith(DISK_PREFIXES):
+            return ""
+        return self._disks.setdefault(source, f"8:{len(self._disks) + 1}")
+
+    @property
+    def table(self) -> list[Entry]:
+        return [
+            Entry(
+                one.id, one.parent.id if one.parent else 0, *one.identity[1:], one.directory, one.system.name
+            )
+            for one in self.mounts
+            if one.is_attached
+        ]
+
+    def at(self, path: str) -> Mount:
+        """Return the mount to which a path leads."""
+        mount = self.mounts[0]
+        while children := [
+            one for one in self._children(mount) if f"{path}/".startswith(f"{one.directory}/")
+        ]:
+            mount = min(reversed(children), key=lambda one: len(one.directory))
+        return mount
+
+    def is_mounted(self, directory: str) -> bool:
+        return self.at(directory).directory == directory
+
+    def _children(self, mount: Mount) -> list[Mount]:
+        return [one for one in self.mounts if one.parent is mount and one.is_attached]
+
+    # What programs and bystanders do.
+
+    def mount(self, source: str, directory: str, component: str = "", *, is_bind: bool = False) -> Mount:
+        """Mount a device, a server's file system, or with `is_bind` a directory."""
+        anonymous = (f"0:{minor}" for minor in count(40))
+        number = self.disk_number(source) or next(one for one in anonymous if one not in self.systems)
+        origin = self.at(source) if is_bind else None
+        system = origin.system if origin else self.systems.get(number)
+        is_new = system is None
+        if system is None:
+            system = self.systems[number] = FileSystem(source, number, component)
+        mount = self._add(system, directory, self.at(directory))
+        mount.component = component
+        if origin is not None:
+            mount.root = f"{origin.root.rstrip('/')}/{source.removeprefix(origin.directory).strip('/')}"
+        self._machine.hold(system if is_new and system.is_disk else mount)
+        self._post(MountsChanged(self.table))
+        self.keep_busy(mount)
+        return mount
+
+    def _add(self, system: FileSystem, directory: str, parent: Mount | None) -> Mount:
+        taken = {one.id for one in self.mounts}
+        self.mounts.append(
+            Mount(next(one for one in count(1) if one not in taken), system, directory, parent)
+        )
+        return self.mounts[-1]
+
+    def copy_into_namespace(self, mount: Mount, process: Process) -> Mount:
+        """Give a process a mount namespace with a copy of a mount, as a container has."""
+        copy = self._add(mount.system, mount.directory, None)
+        copy.is_attached, copy.namespace = False, process
+        process.on_exit.append(lambda status: self._collect())
+        return copy
+
+    def use(self, mount: Mount, process: Process) -> None:
+        """Let a process have a file open until it exits."""
+        mount.users.append(process)
+        process.on_exit.append(lambda status: self._collect())
+        if mount.system.is_hung:
+            self._block(mount.system, process)
+
+    def keep_busy(self, mount: Mount) -> None:
+        """Give a mount a user that survives SIGKILL, for as long as its service has the fault "busy"."""
+        if mount.component and self._machine.fault_time("busy", mount.component):
+            user = Process(self._machine, "bash")
+            user.waits += 1
+            self.use(mount, user)
+            self._machine.after_fault("busy", mount.component, user.exit)
+
+    def unmount(self, mount: Mount, *, is_lazy: bool = False, by_itself: bool = True) -> bool:
+        """Unmount a mount, and with `is_lazy` those inside it. Return False if it is busy."""
+        if not is_lazy and (self._children(mount) or any(one.is_alive for one in mount.users)):
+            return False
+        for child in self._children(mount):
+            self.unmount(child, is_lazy=True, by_itself=by_itself)
+        if not (by_itself or mount.component):
+            self._machine.harmed.append(f"unmounted a foreign mount on {mount.directory}")
+        mount.is_attached = False
+        self._machine.drop(mount, by_itself=by_itself)
+        self._collect(by_itself=by_itself)
+        self._post(MountsChanged(self.table))
+        return True
+
+    def pin(self, system: FileSystem, *, is_pinned: bool) -> None:
+        system.is_pinned = is_pinned
+        self._collect()
+
+    def hang(self, system: FileSystem) -> None:
+        """Let a file system's server hang. Not even SIGKILL ends its users then."""
+        system.is_hung = True
+        for process in self._users(system.number):
+            self._block(system, process)
+
+    def _block(self, system: FileSystem, process: Process) -> None:
+        process.waits += 1
+        system.waiting.append(process.end_wait)
+
+    def recover(self, system: FileSystem) -> None:
+        system.is_hung, waiting, system.waiting = False, system.waiting, []
+        for action in waiting:
+            action()
+
+    def _collect(self, *, by_itself: bool = False) -> None:
+        """Free the mounts and file systems that nothing refers to any more."""
+        self.mounts = [
+            one
+            for one in self.mounts
+            if one.is_attached or any(user and user.is_alive for user in (one.namespace, *one.users))
+        ]
+        for system in list(self.systems.values()):
+            if not system.is_pinned and not any(one.system is system for one in self.mounts):
+                self._machine.drop(self.systems.pop(system.number), by_itself=by_itself)
+
+    def _users(self, number: str) -> list[Process]:
+        mounts = (one for one in self.mounts if one.system.number == number)
+        return [user for one in mounts for user in one.users if user.is_alive]
+
+    def _names(self, number: str) -> str:
+        return ", ".join(one.name for one in self._users(number))
+
+    def mount_command(self, process: Process) -> None:
+        """The program mount(8). Its system call goes on after SIGKILL. FUSE leaves a server behind."""
+        *options, source, directory = process.argv[1:]
+        words = ",".join(options).split(",")
+
+        def act(fails: bool) -> bool:
+            if not fails:
+                self.mount(source, directory, process.component, is_bind="bind" in words)
+                if any(word.startswith("fuse") for word in words) and not process.is_killed:
+                    Process(self._machine, "fuse", process.component, process.group)
+            return fails
+
+        def answer(has_failed: bool) -> None:
+            process.finish(0.0, MOUNT_FAILED * has_failed, f"mount: {directory}: wrong fs type" * has_failed)
+            process.end_wait()
+
+        process.waits += 1
+        self._machine.perform("mount", process.component, act, answer)
+
+    # Effects.
+
+    def look(self, effect: LookAtMounts) -> None:
+        self._post(MountsSeen(effect.resource, self.table))
+
+    def resolve(self, effect: ResolveMount) -> None:
+        guard, number = self._guard, self.disk_number(effect.device)
+
+        def act(fails: bool) -> MountResolved:
+            node, is_busy = effect.device if number else "", number in self.systems
+            if fails:
+                return MountResolved(effect.resource, (), effect.directory, problem="Input/output error")
+            return MountResolved(
+                effect.resource, (), effect.directory, node, number, is_busy, self._names(number)
+            )
+
+        def answer(event: MountResolved) -> None:
+            if guard == self._guard:
+                self._post(event._replace(table=self.table))
+
+        self._machine.perform("resolve", self._owner_of(effect.resource), act, answer)
+
+    def release(self, effect: ReleaseMount) -> None:
+        guard, number = self._guard, self.disk_number(effect.node)
+
+        def act(fails: bool) -> MountReleased | None:
+            if guard != self._guard:
+                return None
+            if effect.evicts and number in self.systems:
+                self._evict(self.systems[number])
+            problem = "Input/output error" if fails else ""
+            if effect.unmounts and not fails and (mount := self._reachable(effect.identity)) is not None:
+                if effect.is_forced:
+                    self._abort(mount)
+                if mount.system.is_hung and not effect.is_lazy:
+                    mount.system.waiting.append(lambda: answer(act(False)))
+                    return None
+                is_lazy = effect.is_lazy and not self._children(mount)
+                if not self.unmount(mount, is_lazy=is_lazy, by_itself=False):
+                    problem = "Device or resource busy"
+            users = self._names(effect.identity.device) if number or problem else ""
+            return MountReleased(effect.resource, (), number in self.systems, users, problem)
+
+        def answer(event: MountReleased | None) -> None:
+            if event is not None and guard == self._guard:
+                self._post(event._replace(table=self.table))
+
+        self._machine.perform("unmount", self._owner_of(effect.resource), act, answer)
+
+    def abort(self, effect: AbortMount) -> None:
+        if (mount := self._reachable(effect.identity)) is not None:
+            self._abort(mount)
+
+    def _reachable(self, identity: MountIdentity) -> Mount | None:
+        found = (one for one in self.mounts if one.is_attached and one.identity == identity)
+        return next((one for one in found if self.at(one.directory) is one), None)
+
+    def _abort(self, mount: Mount) -> None:
+        if not mount.system.component:
+            self._machine.harmed.append(f"forced the unmount of the foreign file system {mount.system.name}")
+        self.recover(mount.system)
+
+    def _evict(self, system: FileSystem) -> None:
+        for process in self._users(system.number):
+            if not system.component:
+                self._machine.harmed.append(f"killed {process.name}, a user of the foreign {system.name}")
+            process.kill()

@@ -1,0 +1,229 @@
+"""A systemd that can stall, with its units and their cgroups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec_guard.core.unit_names import full_name
+from aisexec_guard.core.units import SHOW
+from aisexec_tools.sim.guard.machine import Action, Machine, Thing
+from aisexec_tools.sim.guard.processes import Group, Process
+
+SLICE: Final = "system.slice"
+RESTART_TIME: Final = 0.1
+"""The default of RestartSec=."""
+NOT_ACTIVE, NOT_INSTALLED = 3, 5
+"""Exit statuses of systemctl."""
+
+
+class Unit(Thing):
+    """A unit. It belongs to the component that has started it last."""
+
+    start_time = stop_time = 0.0
+    has_processes = True
+    """False for a unit such as nfs-server, which only its ExecStop stops."""
+    restarts = False
+    """True for Restart=always."""
+    can_stop = True
+    state = "inactive"
+    job = ""
+    main: Process | None = None
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.cgroup, self.group = f"/{SLICE}/{name}", Group()
+        self.waiting: list[Callable[[int], object]] = []
+        """The clients of the job, which get an exit status. A new job has a new list."""
+
+
+class Systemd:
+    """Interprets systemctl. Every unit is installed unless it is in `missing`."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        self.units: dict[str, Unit] = {}
+        self.missing: set[str] = set()
+        self.drop_ins: dict[str, str] = {}
+        """The unit of each component that systemd must not restart."""
+        self.on_stopped: Callable[[Unit], object] = lambda unit: None
+        self._backlog: list[Action] = []
+
+    def unit(self, name: str) -> Unit:
+        name = full_name(name)
+        if name not in self.units:
+            self.units[name] = unit = Unit(name)
+            unit.group.on_emptied = lambda: self._when_responsive(lambda: self._on_emptied(unit))
+        return self.units[name]
+
+    def processes_in(self, cgroup: str) -> list[Process]:
+        """Return the processes in and below a cgroup."""
+        inside = (one for one in self.units.values() if f"{one.cgroup}/".startswith(f"{cgroup.rstrip('/')}/"))
+        return [process for unit in inside for process in unit.group.processes]
+
+    def stall(self, seconds: float) -> None:
+        """Answer nothing for some time. Requests still take effect later, even if their clients have died."""
+        self._machine.inject("stall", "", seconds)
+
+    def _when_responsive(self, action: Action) -> None:
+        self._backlog.append(action)
+        if len(self._backlog) == 1:
+            self._machine.after_fault("stall", "", self._catch_up)
+
+    def _catch_up(self) -> None:
+        while self._backlog:
+            self._backlog[0]()
+            del self._backlog[0]
+
+    def power_off(self) -> None:
+        self._backlog, self.drop_ins = [], {}
+        for unit in self.units.values():
+            unit.state, unit.job, unit.waiting, unit.main = "inactive", "", [], None
+            unit.group.processes.clear()
+
+    # Commands.
+
+    def systemctl(self, process: Process) -> None:
+        """The program systemctl."""
+        verb, *names = (word for word in process.argv[1:] if not word.startswith("--"))
+
+        def execute() -> None:
+            if verb == "show":
+                process.finish(0.0, 0, "\n\n".join(self._show(name, process) for name in names))
+            elif verb == "is-active":
+                process.finish(0.0, 0 if self.unit(names[0]).state == "active" else NOT_ACTIVE)
+            elif names[0] in self.missing:
+                process.finish(0.0, NOT_INSTALLED, f"Unit {names[0]} not found.")
+            elif verb == "start":
+                self.start(names[0], process.component, lambda status: process.finish(0.0, status))
+            else:
+                assert verb == "stop", process.argv
+                self.stop(names[0], lambda status: process.finish(0.0, status, "it does not end" * status))
+
+        self._when_responsive(execute)
+
+    def kill_unit(self, process: Process) -> None:
+        """The script KILL_UNIT. Each of its three commands needs the script to be alive."""
+        name = process.argv[-1]
+
+        def first() -> None:
+            self.stop(name)
+            process.after(0.0, lambda: self._when_responsive(second))
+
+        def second() -> None:
+            self.unit(name).group.kill()
+            process.argv = "systemctl", "stop", name
+            process.after(0.0, lambda: self.systemctl(process))
+
+        self._when_responsive(first)
+
+    def _show(self, name: str, process: Process) -> str:
+        if name == "-.slice":
+            return "Id=-.slice\nActiveState=active\nJob=\nSlice=\nControlGroup=/"
+        unit = self.unit(name)
+        if tuple(process.argv[: len(SHOW)]) == SHOW:  # the guard asks so only for a unit that it takes over
+            self._adopt(unit, process.component)
+        values = {
+            "Id": unit.name,
+            "ActiveState": unit.state,
+            "LoadState": "not-found" if name in self.missing else "loaded",
+            "Type": "simple" if unit.has_processes else "oneshot",
+            "Job": "7" if unit.job else "",
+            "MainPID": "100" if unit.main else "0",
+            "Slice": SLICE,
+            "ControlGroup": unit.cgroup if unit.group.processes else "",
+        }
+        keys = ",".join(word.partition("=")[2] for word in process.argv if word.startswith("--property="))
+        known = [key for key in keys.split(",") if key in values]
+        is_bare = "--value" in process.argv
+        return "\n".join(values[key] if is_bare else f"{key}={values[key]}" for key in known)
+
+    def start_at_boot(self, name: str, *, can_stop: bool = True) -> Unit:
+        """Start a unit outside cluster control, or only change whether it can be stopped."""
+        self.start(name)
+        self.unit(name).can_stop = can_stop
+        return self.unit(name)
+
+    def _adopt(self, unit: Unit, component: str) -> None:
+        if not unit.component and unit.state == "active":
+            for thing in (unit, *unit.group.processes):
+                thing.component = component
+            self._machine.hold(unit.main or unit)
+
+    # Jobs.
+
+    def start(self, name: str, component: str = "", done: Callable[[int], object] = id) -> None:
+        """Start a unit for a component, or else as a bystander."""
+        unit = self.unit(name)
+        if unit.job == "stop":
+            unit.waiting.append(lambda status: self.start(name, component, done))
+        elif unit.job:
+            unit.waiting.append(done)
+        elif unit.state == "active":
+            done(0)
+        else:
+            unit.component, unit.state, unit.job, unit.waiting = component, "activating", "start", [done]
+            if unit.has_processes:
+                unit.main = main = Process(self._machine, unit.name, component, unit.group)
+                main.stop_time = unit.stop_time
+                main.on_exit.append(lambda status: self._when_responsive(lambda: self._on_exit(unit, main)))
+            self._machine.hold(unit.main or unit)
+            self._finish_after(unit, unit.start_time, "active")
+
+    def stop(self, name: str, done: Callable[[int], object] = id) -> None:
+        unit = self.unit(name)
+        if unit.job == "stop":
+            unit.waiting.append(done)
+        elif unit.state in ("inactive", "failed"):
+            done(0)
+        elif not unit.can_stop:
+            done(1)
+        else:
+            self._finish(unit, "deactivating", 1)  # this cancels a start
+            unit.job, unit.waiting = "stop", [done]
+            if not unit.group.processes:
+                self._finish_after(unit, 0.0 if unit.has_processes else unit.stop_time, "inactive")
+            for process in unit.group.processes[:]:
+                process.terminate()
+
+    def _finish_after(self, unit: Unit, seconds: float, state: str) -> None:
+        job = unit.waiting
+
+        def finish() -> None:
+            if unit.waiting is job:
+                self._finish(unit, state, 0)
+
+        if seconds:
+            self._machine.later(seconds, lambda: self._when_responsive(finish))
+        else:
+            finish()
+
+    def _finish(self, unit: Unit, state: str, status: int) -> None:
+        unit.state, unit.job, waiting, unit.waiting = state, "", unit.waiting, []
+        if state in ("inactive", "failed"):
+            self._machine.drop(unit)
+            self.on_stopped(unit)
+        for done in waiting:
+            done(status)
+
+    def _on_exit(self, unit: Unit, main: Process) -> None:
+        if unit.main is main:
+            unit.main = None
+            unit.group.kill()
+
+    def _on_emptied(self, unit: Unit) -> None:
+        if unit.group.processes or unit.state in ("inactive", "failed"):
+            return
+        if unit.job == "stop":
+            self._finish(unit, "inactive", 0)
+        elif unit.restarts and unit.name not in self.drop_ins.values():
+            self._finish(unit, "activating", 1)
+            job = unit.waiting
+
+            def restart() -> None:
+                if unit.waiting is job:
+                    self.start(unit.name, unit.component)
+
+            self._machine.later(RESTART_TIME, lambda: self._when_responsive(restart))
+        else:
+            self._finish(unit, "failed", 1)
