@@ -180,6 +180,8 @@ class Requests:
         )
         identity = Identity(request.user, request.directory, request.limits, request.input)
         spawn(context, processes, request.argv, request.env, identity)
+        if unit is not None:
+            unit.start = processes.id
 
     def _stop(self, request: StopRequest) -> None:
         self.keys.pop(request.component, None)

@@ -65,6 +65,8 @@ class Unit(Resource):
     """False once the unit has been seen active with an empty cgroup. Only its ExecStop can stop it then."""
     command: int = 0
     """The systemctl command whose result counts, or 0."""
+    start: int = 0
+    """The latest command that may have started the unit, or 0."""
     is_stopping: bool = False
     """True if `command` is a stop, and False if it is a query."""
     is_inactive: bool = False
@@ -86,9 +88,9 @@ class Unit(Resource):
         self._show(context, event.request.timeout if isinstance(event.request, Run) else STUCK_TIMEOUT)
 
     def _on_shown_while_held(self, context: Context, event: Finished) -> None:
-        if event.command != self.command:  # the start has finished
-            if not event.status and self.state is HELD:
-                self._show(context, STUCK_TIMEOUT)
+        if event.command == self.start and not event.status and self.state is HELD:
+            self._show(context, STUCK_TIMEOUT)
+        if event.command != self.command:
             return
         self.is_unanswered = self.state is ACQUIRING and event.timed_out
         self.state, self.command = HELD, 0

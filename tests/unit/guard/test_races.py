@@ -1,0 +1,20 @@
+"""Tests orders of events in which the guard's core has once gone wrong, on the fake kernel."""
+
+from aisexec_guard.protocol import (
+    KILL_UNIT,
+    Ran,
+    Run,
+)
+from tests.unit.guard.virtual import VirtualGuardClient
+
+ADDRESS = "192.0.2.1/24"
+
+
+def test_two_queries_of_a_unit_do_not_cause_each_other_forever():
+    client = VirtualGuardClient()
+    client.kernel.times["exec"] = 0.01
+    client.kernel.systemd.unit("web").start_time = 1.0
+    for _ in range(2):
+        client.request(Run, "web", ["systemctl", "start", "web"], {}, [*KILL_UNIT, "web"], 5.0)
+    assert [client.expect(Ran).status for _ in range(2)] == [0, 0]
+    assert client.wait(lambda: not client.kernel.processes, 1)
