@@ -80,6 +80,13 @@ class FileSystem(Resource):
     def identity(self) -> MountIdentity:
         return MountIdentity(self.mount_id, self.device, self.root)
 
+    def _find(self, context: Context, table: Sequence[Entry]) -> Entry | None:
+        """Return the mount. Once it has gone, its id is dropped: a new mount of the device may get it."""
+        entry = find(table, self.identity)
+        if entry is None and self.mount_id >= 0:
+            self.mount_id, context.is_dirty = -1, True
+        return entry
+
     # Mounting.
 
     def _acquire(self, context: Context, event: Acquire) -> None:
@@ -162,7 +169,7 @@ class FileSystem(Resource):
     def _check(self, context: Context, event: MountsChanged | MountsSeen) -> None:
         if self.reason or not self.device:
             return
-        if (entry := find(event.table, self.identity)) is None:
+        if (entry := self._find(context, event.table)) is None:
             self.reason, self.is_lost = f"{self.directory} was unmounted outside cluster control", True
         else:
             self.reason = _covered(event.table, entry)
@@ -226,7 +233,7 @@ class FileSystem(Resource):
     def _attempt(self, context: Context, event: MountsSeen) -> None:
         if self.state is not RELEASING or not self.device:
             return
-        entry = find(event.table, self.identity)
+        entry = self._find(context, event.table)
         if entry is None and not self.node:
             self._forget(context)
             return
@@ -244,7 +251,7 @@ class FileSystem(Resource):
     def _on_released(self, context: Context, event: MountReleased) -> None:
         self.helpers -= 1
         assert self.helpers >= 0
-        entry = find(event.table, self.identity)
+        entry = self._find(context, event.table)
         if entry is None and not event.is_busy:
             self._forget(context)
         elif entry is not None and (covered := _covered(event.table, entry)):
@@ -262,7 +269,7 @@ class FileSystem(Resource):
 
     def _on_changed_while_releasing(self, context: Context, event: MountsChanged) -> None:
         """Release a detached file system even if its helper hangs on the server."""
-        if self.device and not self.node and find(event.table, self.identity) is None:
+        if self.device and self._find(context, event.table) is None and not self.node:
             self._forget(context)
 
     def _abort(self, context: Context, event: Hung) -> None:

@@ -2,8 +2,12 @@
 
 from aisexec_guard.protocol import (
     KILL_UNIT,
+    Ended,
+    Mount,
+    Mounted,
     Ran,
     Run,
+    Unmount,
 )
 from tests.unit.guard.virtual import VirtualGuardClient
 
@@ -18,3 +22,15 @@ def test_two_queries_of_a_unit_do_not_cause_each_other_forever():
         client.request(Run, "web", ["systemctl", "start", "web"], {}, [*KILL_UNIT, "web"], 5.0)
     assert [client.expect(Ran).status for _ in range(2)] == [0, 0]
     assert client.wait(lambda: not client.kernel.processes, 1)
+
+
+def test_new_mount_with_the_identity_of_a_lost_one_is_left_alone():
+    client = VirtualGuardClient()
+    mounts = client.kernel.mounts
+    client.call(Mount, "files", "/dev/sdb", "/srv", "", "", 5.0, answer=Mounted)
+    own = mounts.at("/srv")
+    mounts.unmount(own)
+    client.expect(Ended)
+    assert mounts.mount("/dev/sdb", "/mnt").identity == own.identity
+    assert "also mounted on /mnt" in client.call(Unmount, "files", "/srv", 1.0, answer=Mounted).problem
+    assert mounts.is_mounted("/mnt")
