@@ -66,7 +66,7 @@ class Address(Resource):
     def _answer(self, context: Context, problem: str) -> None:
         if not self.is_answered:
             self.is_answered = True
-            context.send(Addressed(self.number, problem))
+            context.answer(Addressed(self.number, problem))
         elif problem:
             context.report_end(self.component, Ended(self.number, UNKNOWN_STATUS, problem))
 
@@ -148,7 +148,8 @@ class Address(Resource):
     TABLE: ClassVar[Table] = {
         ABSENT: {Acquire: _acquire},
         ACQUIRING: {
-            Acquire: _acquire, AddressProbed: _on_probed, Timeout: _probe, Release: _release, Suspend: ignore,
+            Acquire: _acquire_again, AddressProbed: _on_probed, Timeout: _probe, Release: _release,
+            Suspend: ignore,
         },
         HELD: {
             Acquire: _acquire_again, AddressSeen: _on_seen_while_held, AddressConflict: _on_conflict,

@@ -380,13 +380,17 @@ class Guard:
             if not isinstance(request, Run | Watch | WatchUnit | WatchLink) and not needs_lease(request):
                 requests.execute(request)
         self._stops.forget_requests()
+        for one in context.resources.values():
+            is_kept = may_continue and one.component in requests.keys
+            if isinstance(one, Address | FileSystem | Processes) and not (is_kept and _reports_end(one)):
+                one.number = 0  # the next executive may use the same number
         if not may_continue or not requests.keys:
             self._stop_all("the daemon has exited")
             return
         requests.stop_watching()
         for one in context.resources.values():
             if isinstance(one, Processes) and one.role != Role.SERVICE:
-                one.is_inherited, one.number = True, 0  # the next executive may use the same number
+                one.is_inherited = True
         for component in requests.components:
             if component not in requests.keys and component not in self._stops:
                 requests.execute(Stop(0, component, self._stops.plan(component).timeout or DEFAULT_TIMEOUT))
@@ -486,6 +490,10 @@ class Guard:
 
 def _is_leased(resource: Resource) -> bool:
     return not isinstance(resource, Processes) or resource.is_leased
+
+
+def _reports_end(resource: Resource) -> bool:
+    return not isinstance(resource, Processes) or resource.role == Role.SERVICE
 
 
 def _can_be_frozen(resource: Resource) -> bool:

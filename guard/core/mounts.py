@@ -112,7 +112,7 @@ class FileSystem(Resource):
 
     def _refuse(self, context: Context, problem: str) -> None:
         self.state, context.is_dirty = ABSENT, True
-        context.send(Mounted(self.number, problem[:TEXT_MAX]))
+        context.answer(Mounted(self.number, problem[:TEXT_MAX]))
 
     def _on_resolved(self, context: Context, event: MountResolved) -> None:
         if problem := event.problem or _obstacle(self.source, event):
@@ -130,7 +130,7 @@ class FileSystem(Resource):
     def _on_mount_finished(self, context: Context, event: Finished) -> None:
         if event.timed_out:  # the system call may still succeed
             self.fail(context, f"mounting {self.directory} timed out after {self.timeout:g} s")
-            context.send(Mounted(self.number, self.problem))
+            context.answer(Mounted(self.number, self.problem))
             return
         if event.status:
             self.reason = event.output.strip()[:TEXT_MAX] or f"mount exited with status {event.status}"
@@ -142,7 +142,7 @@ class FileSystem(Resource):
             return
         self.state = HELD
         context.emit(SetDropIn(self.component, mount_unit(self.directory)))
-        context.send(Mounted(self.number, self.reason))
+        context.answer(Mounted(self.number, self.reason))
 
     def _identify(self, context: Context, table: Sequence[Entry]) -> bool:
         """Find the mount that mount(8) has made: the lowest one on the directory, which was free before."""

@@ -136,8 +136,7 @@ class Processes(Resource):
             self._kill(context)
 
     def _answer(self, context: Context, status: int, output: str, *, timed_out: bool) -> None:
-        if self.number:
-            context.send(Ran(self.number, status, timed_out, output))
+        context.answer(Ran(self.number, status, timed_out, output))
         if self.owner:
             context.events.append(Finished(self.owner, self.id, status, timed_out, output))
         self.mute()

@@ -11,7 +11,18 @@ from math import inf
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar
 
 from aisexec_guard.core.effects import Effect, Send
-from aisexec_guard.protocol import TEXT_MAX, Ended, Notice, Report
+from aisexec_guard.protocol import (
+    TEXT_MAX,
+    Addressed,
+    Busy,
+    Ended,
+    Mounted,
+    Notice,
+    Ran,
+    Report,
+    Started,
+    Stopped,
+)
 
 LEASE_POLL_INTERVAL: Final = 0.1
 """Seconds between attempts to acquire a resource while the lease has lapsed, but may still be renewed."""
@@ -189,13 +200,18 @@ class Context:
     def send(self, report: Report) -> None:
         self.effects.append(Send(report))
 
+    def answer(self, report: Ran | Started | Stopped | Addressed | Mounted | Busy | Ended) -> None:
+        """Send a report about a request, unless its number is 0: nobody waits for that one."""
+        if report.number:
+            self.send(report)
+
     def log(self, text: str) -> None:
         self.send(Notice(text[: 2 * TEXT_MAX]))
 
     def report_end(self, component: str, report: Ended) -> None:
         """Tell this executive, and any later one, that a component has ended without a request."""
         self.ended[component] = report
-        self.send(report)
+        self.answer(report)
 
     def set_deadline(self, resource: Resource, when: float) -> None:
         """Replace the time of the resource's next Timeout. Infinity cancels it."""

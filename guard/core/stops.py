@@ -175,8 +175,7 @@ class Stops:
             self._report_busy(stop, resources)
             return False
         for request in stop.requests:
-            if request.number:
-                context.send(_REPLIES[type(request)](request.number, problem))  # type: ignore[arg-type]
+            context.answer(_REPLIES[type(request)](request.number, problem))  # type: ignore[arg-type]
         stop.requests.clear()
         if problem and stop.is_urgent:
             self._log_once(stop, f"{component}: {problem}")
@@ -230,8 +229,7 @@ class Stops:
             if stop.is_urgent:
                 self._log_once(stop, f"{reason}; the guard keeps trying to unmount it")
             for request in stop.requests if self.reports_busy else ():
-                if request.number:
-                    self._context.send(Busy(request.number, reason))
+                self._context.answer(Busy(request.number, reason))
 
     def _log_once(self, stop: _Stop, text: str) -> None:
         if text not in stop.logged and len(stop.logged) < LOG_LINES_MAX:

@@ -2,6 +2,9 @@
 
 from aisexec_guard.protocol import (
     KILL_UNIT,
+    AddAddress,
+    Addressed,
+    Clean,
     Ended,
     Mount,
     Mounted,
@@ -34,3 +37,18 @@ def test_new_mount_with_the_identity_of_a_lost_one_is_left_alone():
     assert mounts.mount("/dev/sdb", "/mnt").identity == own.identity
     assert "also mounted on /mnt" in client.call(Unmount, "files", "/srv", 1.0, answer=Mounted).problem
     assert mounts.is_mounted("/mnt")
+
+
+def test_each_of_two_requests_for_an_address_is_answered():
+    client = VirtualGuardClient()
+    client.kernel.times["probe"] = 0.1
+    first, second = (client.request(AddAddress, "ip", ADDRESS, "") for _ in range(2))
+    assert {client.expect(Addressed).number for _ in range(2)} == {first, second}
+
+
+def test_new_executive_gets_no_answer_to_a_request_of_the_old_one():
+    client = VirtualGuardClient()
+    client.kernel.times["probe"] = 0.1
+    client.request(AddAddress, "ip", ADDRESS, "")
+    client.reconnect()
+    client.expect(Clean)
