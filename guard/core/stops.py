@@ -43,6 +43,8 @@ class _Stop:
     is_asked: bool = False
     is_urgent: bool = False
     """True if the guard stops everything. Such a stop lasts until it succeeds."""
+    is_ordered: bool = False
+    """True if no executive has asked for the stop, so that the guard must keep the order of the plans."""
     requests: list[StopRequest] = field(default_factory=list)
     begun: dict[int, int] = field(default_factory=dict)
     """The resources that this stop has tried to release, each with `Stops._releases` at the last attempt."""
@@ -92,6 +94,7 @@ class Stops:
         """Stop a component for the executive, or join the stop that is in progress."""
         stop = self._begin(request.component)
         stop.requests.append(request)
+        stop.is_ordered |= not request.number
         stop.timeout = DEFAULT_TIMEOUT if isinstance(request, RemoveAddress) else request.timeout
         stop.until, stop.is_asked = (
             self._context.now + stop.timeout,
@@ -103,7 +106,8 @@ class Stops:
         """Stop components because the guard stops everything. Whatever can end at once does so first."""
         stops = {one: self._begin(one) for one in components if not self._is_urgent(one)}
         for component, stop in stops.items():
-            stop.is_urgent, stop.timeout = True, self.plan(component).timeout or DEFAULT_TIMEOUT
+            stop.is_urgent = stop.is_ordered = True
+            stop.timeout = self.plan(component).timeout or DEFAULT_TIMEOUT
         at_once = [one for component in stops for one in self.resources(component) if one.ends_at_once]
         for resource in sorted(at_once, key=lambda one: one.rank):
             self._release(stops[resource.component], resource)
@@ -149,10 +153,12 @@ class Stops:
     def _find_turns(self) -> None:
         """Note the steps that take time to stop, and have neither stopped nor failed to."""
         self._positions, self._awaiting = {}, set()
-        for component in self._stops:
+        for component, stop in self._stops.items():
             resources = self.resources(component)
-            takes_time = any(one.rank is Rank.MAIN and not one.ends_at_once for one in resources)
-            if takes_time and not any(one.problem for one in resources if one.rank <= Rank.MAIN):
+            if stop.is_urgent:
+                resources = [one for one in resources if one.rank <= Rank.MAIN]
+            takes_time = any(not (stop.is_urgent and one.ends_at_once) for one in resources)
+            if takes_time and not any(one.problem for one in resources):
                 plan = self.plan(component)
                 self._positions[plan.service] = max(plan.position, self._positions.get(plan.service, 0))
                 self._awaiting.update(plan.after)
@@ -193,7 +199,7 @@ class Stops:
         for other in self.resources(resource.component):
             if other.rank < resource.rank and not self._is_out_of_the_way(other, resource):
                 return False
-        return not stop.is_urgent or self._has_turn(resource.component)
+        return not stop.is_ordered or resource.ends_at_once or self._has_turn(resource.component)
 
     def _is_out_of_the_way(self, earlier: Resource, resource: Resource) -> bool:
         """Return True if a component's processes may be stopped although an earlier release has failed."""

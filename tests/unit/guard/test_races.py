@@ -4,12 +4,19 @@ from aisexec_guard.protocol import (
     KILL_UNIT,
     AddAddress,
     Addressed,
+    AllHeld,
     Clean,
     Ended,
+    Held,
+    Keep,
+    Lease,
     Mount,
     Mounted,
     Ran,
     Run,
+    Start,
+    Started,
+    StopPlan,
     Unmount,
 )
 from tests.unit.guard.virtual import VirtualGuardClient
@@ -52,3 +59,19 @@ def test_new_executive_gets_no_answer_to_a_request_of_the_old_one():
     client.request(AddAddress, "ip", ADDRESS, "")
     client.reconnect()
     client.expect(Clean)
+
+
+def test_steps_that_are_not_kept_stop_in_order_when_the_executive_exits():
+    client = VirtualGuardClient()
+    client.send(Lease(client.soon(60), True))
+    client.call(Start, "kept", ["sleep", "99"], {}, [], answer=Started)
+    client.send(Keep("kept", "key"))
+    for position, component in enumerate(("disk", "program")):
+        client.send(StopPlan(component, "db", position, [], 3.0))
+    client.call(Mount, "disk", "/dev/sdb", "/srv", "", "", 5.0, answer=Mounted)
+    client.call(Start, "program", ["stubborn"], {}, [], answer=Started)
+    client.reconnect()
+    assert [client.expect(Held).component for _ in range(3)] == ["disk", "kept", "program"]
+    client.expect(AllHeld)
+    assert client.wait(lambda: not client.kernel.mounts.is_mounted("/srv"), 4)
+    assert list(client.kernel.holdings) == ["kept"]
