@@ -56,7 +56,7 @@ def disturb(driver: GuardDriver, mount: Mount, how: str) -> Callable[[], None]:
             other = (mount.system.name, "/mnt") if how == "remount" else ("/dev/other", mount.directory)
             if resource and resource.state is HELD and mounts.unmount(mount):
                 # No guard can tell a mount with the same identity from its own, unless it has seen the gap.
-                kernel.later(NOTICE_TIME, lambda: resource.is_lost and mount_other(*other))
+                kernel.later(NOTICE_TIME, lambda: mount_other(*other) if resource.is_lost else None)
         case _:
             raise ValueError(f"{how} is not one of {', '.join(DISTURBANCES)}")
 
