@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from tests.harness import forking, stalls
+from tests.harness import forking, sandbox, stalls
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
@@ -76,6 +76,27 @@ def pytest_make_collect_report(collector):
     with collector.path.open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         return (yield)
+
+
+def _needs_sandbox(item):
+    return item.get_closest_marker("sandboxed") is not None and sandbox.VARIABLE not in os.environ
+
+
+def pytest_itemcollected(item):
+    if _needs_sandbox(item):
+        item.fixturenames = []  # they are set up in the sandbox
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    if not _needs_sandbox(pyfuncitem):
+        return None
+    nodeid = f"{pyfuncitem.path}::{pyfuncitem.name}"
+    done = sandbox.run_test(nodeid, pyfuncitem.config.getoption("--tier"))
+    assert done.returncode == 0, done.stdout + done.stderr
+    if "1 skipped" in done.stdout:
+        pytest.skip(done.stdout.partition("SKIPPED [1] ")[2].partition("\n")[0])
+    return True
 
 
 @pytest.hookimpl(tryfirst=True)

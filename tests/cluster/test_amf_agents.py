@@ -20,6 +20,7 @@ from tests.harness.wait import wait_until
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 
 pytestmark = [
+    pytest.mark.sandboxed,
     pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
     pytest.mark.skipif(not (AGENTS / "Filesystem").exists(), reason="needs the package resource-agents"),
     pytest.mark.skipif(shutil.which("modprobe") is None, reason="needs modprobe, as Filesystem does"),

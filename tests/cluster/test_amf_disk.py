@@ -18,7 +18,10 @@ from tests.harness.config_file import Settings
 from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
 
-pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
+pytestmark = [
+    pytest.mark.sandboxed,
+    pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
+]
 
 TIMEOUT = 40.0
 

@@ -25,6 +25,7 @@ from tests.unit.guard.test_mounts import can_mount
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 
 pytestmark = [
+    pytest.mark.sandboxed,
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
     pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
     pytest.mark.timeout(120 + 30 * FAILOVERS),

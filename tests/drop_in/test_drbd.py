@@ -24,6 +24,7 @@ from tests.harness.power import lose_power
 AGENT = Path("/usr/lib/ocf/resource.d/linbit/drbd")
 
 pytestmark = [
+    pytest.mark.sandboxed,
     pytest.mark.skipif(not can_mount(), reason="needs root and a loop device"),
     pytest.mark.skipif(not AGENT.exists(), reason="needs the package drbd-utils"),
 ]

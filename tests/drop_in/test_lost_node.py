@@ -53,20 +53,25 @@ service slow {
 """
 
 
+def install_and_init(site):
+    for machine in site.machines.values():
+        machine.run("apt-get install --yes --no-install-recommends /root/aisexec_*.deb", 300)
+    alpha = site.machines["alpha"]
+    alpha.run("aisctl init " + " ".join(f"{name}={SUBNET}.{NUMBERS[name]}" for name in NAMES))
+    for name in NAMES[1:]:
+        alpha.run(f"scp -p /etc/corosync/corosync.conf /etc/corosync/authkey {name}:/etc/corosync/")
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     if reason := debian.missing():
         pytest.skip(reason)
     site = Site("12", tmp_path_factory.mktemp("site"), NAMES, package_for("12"), "nginx")
     try:
+        install_and_init(site)
         for machine in site.machines.values():
-            machine.run("apt-get install --yes --no-install-recommends /root/aisexec_*.deb", 300)
             machine.path("/usr/local/bin/writer").write_text(WRITER)
             machine.run("chmod +x /usr/local/bin/writer; mkdir /srv/data /export")
-        alpha = site.machines["alpha"]
-        alpha.run("aisctl init " + " ".join(f"{name}={SUBNET}.{NUMBERS[name]}" for name in NAMES))
-        for name in NAMES[1:]:
-            alpha.run(f"scp -p /etc/corosync/corosync.conf /etc/corosync/authkey {name}:/etc/corosync/")
         yield site
     finally:
         site.close()

@@ -7,11 +7,15 @@ Nothing in it can signal a process of this machine or change one of its file sys
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from tests.harness.wait import wait_until
 
 TIMEOUT = 20
+VARIABLE = "AISEXEC_TEST_SANDBOX"
+"""Is set for a test that runs in a sandbox."""
+LOOP_DEVICES = "for number in $(seq 0 63); do mknod /dev/loop$number b 7 $number; done"
 ROOT = Path(__file__).parents[2]
 
 # $1 is an empty directory, $2 lists the devices, and the rest are on other file systems.
@@ -33,7 +37,8 @@ mount -t proc none proc
 mount -t sysfs -o ro none sys
 mount -t tmpfs none run
 mount -t tmpfs none dev
-for device in /dev/null /dev/zero /dev/urandom $devices; do cp -a "$device" dev/; done
+mkdir -m 1777 dev/shm
+for device in /dev/null /dev/zero /dev/urandom /dev/fd /dev/std* $devices; do cp -a "$device" dev/; done
 mkdir -p old
 pivot_root . old
 umount -l /old
@@ -68,6 +73,19 @@ class Sandbox:
     def close(self):
         self._process.kill()
         self._process.wait(TIMEOUT)
+
+
+def run_test(nodeid, tier):
+    """Run a test in a sandbox, in which it can make loop devices. Return the result of that pytest."""
+    with tempfile.TemporaryDirectory() as directory:
+        sandbox = Sandbox(Path(directory), ["/dev/loop-control"])
+        try:
+            pytest = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tier", tier, nodeid]
+            command = [*sandbox.enter, "sh", "-c", f'{LOOP_DEVICES}; cd "$0" && exec "$@"', ROOT, *pytest]
+            env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+            return subprocess.run(command, env={**env, VARIABLE: "1"}, capture_output=True, text=True)
+        finally:
+            sandbox.close()
 
 
 def only_child(pid):
