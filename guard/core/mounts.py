@@ -68,6 +68,7 @@ class FileSystem(Resource):
     """True if the file system was mounted nowhere before. Only then may its users be disturbed."""
     is_lost: bool = False
     """True if the device may have been free, and so mounted by others, while no guard watched it."""
+    is_asked_again: bool = False
     reason: str = ""
     """Why the file system is not mounted or released yet."""
     helpers: int = 0
@@ -96,12 +97,25 @@ class FileSystem(Resource):
         self._on_acquire_timeout(context)
 
     def _acquire_again(self, context: Context, event: Acquire) -> None:
-        is_held = self.state is HELD and not self.reason and event.request.device == self.source
-        if is_held:
-            self.number = event.request.number
-        context.send(
-            Mounted(event.request.number, "" if is_held else f"{self.directory} is not unmounted yet")
-        )
+        if self.state is HELD and event.request.device == self.source:
+            self.number, self.is_asked_again = event.request.number, True
+            self._look(context)
+        else:
+            context.send(Mounted(event.request.number, f"{self.directory} is not unmounted yet"))
+
+    def _take_back(self, context: Context, table: Sequence[Entry]) -> str:
+        """Adopt the file system if an operator has mounted it again, as in maintenance. Return why not."""
+        if (entry := find(table, self.identity)) is None:
+            entry = next((one for one in table if one.directory == self.directory), None)
+            if entry is None or entry.root != self.root or not self._has_same_source(entry):
+                return f"{self.directory} was unmounted outside cluster control"
+            self._adopt(context, table, entry)
+        return _covered(table, entry)
+
+    def _has_same_source(self, entry: Entry) -> bool:
+        if self.device.startswith("0:"):  # the kernel gives such a number to whatever is mounted next
+            return entry.source in (self.source, self.node)
+        return entry.device == self.device
 
     def _on_acquire_timeout(self, context: Context, event: object = None) -> None:
         if context.now >= self.give_up_at:
@@ -153,6 +167,11 @@ class FileSystem(Resource):
         # btrfs and FUSE report a device number of their own, whose major number is 0.
         if self.node and entry.device != self.node_number and not _is_anonymous_disk(entry):
             return False
+        self._adopt(context, table, entry)
+        return True
+
+    def _adopt(self, context: Context, table: Sequence[Entry], entry: Entry) -> None:
+        self.is_lost = False
         self.mount_id, self.device, self.root = entry.identity
         is_only = not any(one.device == entry.device and one != entry for one in table)
         self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
@@ -161,12 +180,14 @@ class FileSystem(Resource):
         if self.is_own and not self.node and entry.source.startswith("/dev/loop"):
             self.node = entry.source
         context.is_dirty = True
-        return True
 
     def _look(self, context: Context, event: object = None) -> None:
         context.emit(LookAtMounts(self.id))
 
     def _check(self, context: Context, event: MountsChanged | MountsSeen) -> None:
+        if self.is_asked_again:
+            self.is_asked_again, self.reason = False, self._take_back(context, event.table)
+            context.send(Mounted(self.number, self.reason))
         if self.reason or not self.device:
             return
         if (entry := self._find(context, event.table)) is None:

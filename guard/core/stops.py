@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from graphlib import CycleError, TopologicalSorter
 from math import inf
 from typing import Final
 
@@ -152,7 +153,8 @@ class Stops:
 
     def _find_turns(self) -> None:
         """Note the steps that take time to stop, and have neither stopped nor failed to."""
-        self._positions, self._awaiting = {}, set()
+        self._positions = {}
+        after: dict[str, set[str]] = {}
         for component, stop in self._stops.items():
             resources = self.resources(component)
             if stop.is_urgent:
@@ -161,7 +163,12 @@ class Stops:
             if takes_time and not any(one.problem for one in resources):
                 plan = self.plan(component)
                 self._positions[plan.service] = max(plan.position, self._positions.get(plan.service, 0))
-                self._awaiting.update(plan.after)
+                after.setdefault(plan.service, set()).update(plan.after)
+        try:
+            TopologicalSorter(after).prepare()
+        except CycleError:  # a reload has reversed an order, and only some of the new plans have arrived
+            after = {}
+        self._awaiting = set().union(*after.values())
 
     def _advance(self, component: str, stop: _Stop) -> bool:
         context = self._context

@@ -331,3 +331,17 @@ def test_hung_fuse_server_does_not_block_the_stop(machine, fuse, how):
             pass
         assert report.problem == ""
     assert (machine.mounted(), alive(fuse)) == ([], False)
+
+
+@pytest.mark.parametrize("again", ["same disk", "another file system", "nothing"])
+def test_disk_that_an_operator_has_mounted_again_is_adopted_on_request(machine, again):
+    assert machine.mount() == ""
+    machine.call("umount", machine.place)
+    machine.guard.expect(Ended)
+    if again != "nothing":
+        source = [machine.disk] if again == "same disk" else ["-t", "tmpfs", "none"]
+        machine.call("mount", "-t", "tmpfs", "takes the old mount id", "/mnt")
+        machine.call("mount", *source, machine.place)
+    assert (machine.mount() == "") is (again == "same disk")
+    machine.expire()
+    assert bool(machine.mounted()) is (again == "another file system")
