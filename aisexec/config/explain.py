@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from aisexec.config.amf.protection import unprotected_services
+from aisexec.config.amf.protection import manual_failovers, unprotected_services
 from aisexec.config.failover_report import ring_loss, ring_terms
 from aisexec.config.load import Loaded, file_paths
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.config.paths import key_path
 from aisexec.config.store_pause import longest_pause, patroni_timeouts
+from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.config.types.failover_time import failover_times
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.totem.ticks import drop_time, tick_of
@@ -17,6 +18,9 @@ from aisexec_ipc.votes import TieBreaker, votes_needed
 
 _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
 _TAKEN_OVER = {"amf": "services", "lck": "locks"}
+
+NO_FAILOVER = "No automatic failover"
+"""The beginning of the lines about exclusive disks. The packages' scripts print them during an upgrade."""
 
 
 def check_report(loaded: Loaded) -> str:
@@ -72,10 +76,18 @@ def takeover_report(loaded: Loaded, config: Effective) -> str:
 
 
 def protection_report(loaded: Loaded, config: Effective) -> str:
-    """Return the lines about the services that only the lease protects, if there are any."""
+    """Return the lines about the services that no fence device or watchdog protects, if there are any."""
     lines = [f"Unprotected: {one}" for one in unprotected_services(loaded.values, config.amf)]
     if lines:
         lines.append("To protect services, require a fence device or set self_fence in section amf")
+    manual = manual_failovers(loaded.values, config.quorum, config.amf)
+    lines += (
+        f"{NO_FAILOVER}: {group.label} mounts a disk, so it is taken over from {', '.join(nodes)} only after"
+        " 'aisctl node confirm-off'"
+        for group, nodes in manual.items()
+    )
+    if manual:
+        lines.append(f"{NO_FAILOVER} without fencing: {DISK_REMEDY[0].lower()}{DISK_REMEDY[1:]}")
     return _printable("".join(f"{line}\n" for line in lines))
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import suppress
 from functools import cache
+from math import inf
 from typing import Final
 
+from aisexec.config.amf.protection import manual_failovers
 from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Effective
 from aisexec.config.schema import Values
@@ -94,29 +96,42 @@ def failover_report(
         loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
     elif is_required:
         loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
-    lines = takeover_lines(loss, config.amf, describe, without_processes)
+    manual = [group.number for group in manual_failovers(root, quorum, config.amf)]
+    lines = takeover_lines(loss, config.amf, describe, without_processes, manual)
     return [*lines, "immediately if the node shuts down cleanly"]
 
 
 def takeover_lines(
-    loss: Loss, cluster: Cluster, describe: Describe, without_processes: Set[str] = frozenset()
+    loss: Loss,
+    cluster: Cluster,
+    describe: Describe,
+    without_processes: Set[str] = frozenset(),
+    manual: Iterable[int] = (),
 ) -> list[str]:
-    """Return a line for each different failover time, with its services and what they wait for."""
+    """Return a line for each different failover time, with its services and what they wait for.
+
+    `manual` lists the groups whose disks only an operator can take from a lost node.
+    """
     awaits_stops = loss.awaits_lease and not loss.reset_time
     stop_times = _stop_times(cluster, describe, without_processes) if awaits_stops else {}
-    listed = sorted({stop_times.get(group.number, 0.0) for group in cluster.groups}, reverse=True)[:TIMES_MAX]
+    own = {group.number: stop_times.get(group.number, 0.0) for group in cluster.groups}
+    times = with_awaited(cluster, own | dict.fromkeys(manual, inf))
+    listed = sorted(set(times.values()), reverse=True)[:TIMES_MAX]
     names: dict[float, list[str]] = {seconds: [] for seconds in reversed(listed)}
     for group in cluster.groups:
-        names[max(listed[-1], stop_times.get(group.number, 0.0))].append(group.label)
+        names[max(listed[-1], times[group.number])].append(group.label)
     return [_line(loss._replace(stop_time=seconds), some) for seconds, some in names.items()]
 
 
 def _line(loss: Loss, names: list[str]) -> str:
+    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+    services = f"{', '.join(names[:NAMES_MAX])}{more}"
+    if loss.stop_time == inf:
+        return f"{services}: only after confirm-off, because no fence or watchdog protects the disk"
     time = f"{failover_times(loss).at_most:.1f} s{'' if loss.fence_delay is None else ' + fencing'}"
     *others, last = _waits(loss)
     waits = f"{', '.join(others)} and {last}" if others else last
-    more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
-    return f"{', '.join(names[:NAMES_MAX])}{more}: at most {time} after a node fails, waiting for {waits}"
+    return f"{services}: at most {time} after a node fails, waiting for {waits}"
 
 
 def _waits(loss: Loss) -> Iterator[str]:

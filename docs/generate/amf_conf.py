@@ -171,6 +171,12 @@ SERVICE: Final = {
         "machine uses them.",
         "`yes`",
     ),
+    "unfenced_takeover": Key(
+        "yes",
+        "Lets another node mount the service's [exclusive disk](../operating/storage.md#exclusive-disks) "
+        "after a lost node's lease and the mount's stop timeout. **This can destroy the file system.**",
+        "`no`",
+    ),
 }
 
 SERVICE_HOOKS: Final = {

@@ -90,4 +90,6 @@ def test_agents_are_monitored_restarted_and_moved(env: ServiceCluster) -> None:
     env.wait_for(2)
     os.kill(env.cluster.nodes[2].pid, signal.SIGKILL)
     env.cluster.nodes[2].wait()
+    env.cluster[1].log.wait_for("Not starting db: node2 may still have its disk mounted", TIMEOUT)
+    env.cluster.nodes[3].run([sys.executable, "-m", "aisexec_tools.amf.command", "gone", "node2"])
     env.wait_for(1)

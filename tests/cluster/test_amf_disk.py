@@ -15,7 +15,8 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.disk import can_mount, made_disk
+from tests.harness.disk import can_mount, is_free, made_disk
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 
 pytestmark = [
@@ -28,8 +29,10 @@ TIMEOUT = 40.0
 SERVICE = """
 service db {
     mount = DEVICE PLACE
+    stop = 2s
     run = /bin/sh -c "while echo $SA_AMF_NODE >>log && sync log; do sleep 0.02; done"
     directory = PLACE
+    run = /bin/sleep 100000
     cleanup = /bin/sh -c "echo $SA_AMF_NODE >>GONE"
     nodes = node1 node2 node3
 }
@@ -45,6 +48,7 @@ class ServiceCluster:
     def __init__(self, directory: Path, device: str) -> None:
         self.place, self.gone = directory / "place", directory / "gone"
         self.place.mkdir()
+        self.device = device
         self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
         text = SERVICE.replace("DEVICE", device).replace("PLACE", str(self.place))
         text = text.replace("GONE", str(self.gone))
@@ -65,6 +69,16 @@ class ServiceCluster:
 
     def wait_for(self, *writers: str) -> None:
         wait_until(lambda: self.writers() == [*writers], TIMEOUT, lambda: f"{self.writers()}\n{self.logs()}")
+
+    def aisctl(self, nodeid: int, *arguments: str) -> str:
+        return self.cluster.nodes[nodeid].run([sys.executable, "-m", "aisexec_tools.aisctl", *arguments])
+
+    def confirm_off(self, lost: int, at: int) -> None:
+        """Wait until nothing but an operator holds the service up, and then confirm the lost node off."""
+        text = f"It is not running. Its start waits for an operator, because node{lost} may still have"
+        wait_until(lambda: text in self.aisctl(at, "service", "why", "db"), TIMEOUT, self.logs)
+        assert not self.writers()
+        assert "counts as powered off" in self.aisctl(at, "node", "confirm-off", "--yes", f"node{lost}")
 
     def logs(self) -> str:
         return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
@@ -90,10 +104,23 @@ def test_mount_follows_the_service(env: ServiceCluster) -> None:
     env.wait_for("node1", "node2")
     assert env.gone.read_text().split() == ["node1"]
     env.cluster.network.unplug(2)
+    wait_until(lambda: env.gone.read_text().split() == ["node1", "node2"], TIMEOUT, env.logs)
+    env.confirm_off(2, at=1)
     env.wait_for("node1", "node2", "node1")
     env.cluster.network.plug_in(2)
     env.cluster.wait_formed()
     os.kill(nodes[1].pid, signal.SIGKILL)
     nodes[1].wait()
+    wait_until(lambda: env.gone.read_text().split() == ["node1", "node2", "node1"], TIMEOUT, env.logs)
+    env.confirm_off(1, at=3)
     wait_until(lambda: len(env.writers()) == 4, TIMEOUT, env.logs)
-    assert env.gone.read_text().split() == ["node1", "node2", "node1"]
+
+
+def test_disk_of_a_lost_node_is_mounted_only_after_confirm_off(env: ServiceCluster) -> None:
+    assert "self_fence" in env.aisctl(3, "service", "why", "db")
+    assert "No automatic failover: db mounts a disk" in env.aisctl(3, "config", "check", "--local")
+    lose_power(env.cluster, env.cluster.nodes[1])
+    wait_until(lambda: is_free(env.device), TIMEOUT, "the lost node's mount is gone")
+    env.confirm_off(1, at=3)
+    assert env.cluster.nodes[2].log.text(0).count("Not starting db: node1 may still have its disk") == 1
+    env.wait_for("node1", "node2")

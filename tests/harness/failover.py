@@ -31,7 +31,7 @@ def described(text, count, without=""):
     listed = [Node(n, f"192.0.2.{n}", name) for n, name in enumerate(NAMES[:count], start=1)]
     listed = [node for node in listed if node.name != without]
     cluster = build_cluster(parse(text.encode(), "amf.conf", problems), listed, problems)
-    assert not problems.found, problems.found
+    assert all("unfenced_takeover = yes:" in str(one) for one in problems.found), problems.found
     return cluster
 
 

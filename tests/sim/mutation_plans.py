@@ -419,6 +419,45 @@ AMF_DISK_IN_USE = (
 """
 )
 
+AMF_DISK_STAYS_MOUNTED = """
+seed 1
+nodes 1 2 3
+network latency=0.001 spread=0.0
+timeouts token=0.5 token_retransmit=0.119 hold=0.085 consensus=0.6
+keys sim.disk=agent
+heal 18
+0 start 1
+0 start 2
+0 start 3
+1 use 1 11 amf
+1 amf.watch 1 11 3
+4 amf.wedged 1 11 files 14
+5 partition 1/2,3 13
+"""
+"""The node with the exclusive disk is cut off, and cannot unmount it."""
+
+AMF_DISK_AFTER_RETURN = """
+seed 1
+nodes 1 2 3
+network latency=0.001 spread=0.0
+timeouts token=0.5 token_retransmit=0.119 hold=0.085 consensus=0.6
+keys sim.disk=agent
+heal 26
+0 start 1
+0 start 2
+0 start 3
+1 use 1 11 amf
+1 use 2 11 amf
+1 amf.watch 1 11 3
+4 partition 2/1,3 4
+10.5 amf.order 1 11 lock files/node3
+11 amf.order 1 11 lock files/node1
+12 amf.order 1 11 unlock files/node3
+12 amf.wedged 2 11 files 14
+13 partition 2/1,3 13
+"""
+"""A node is cut off without the exclusive disk, returns, gets it, and is cut off again."""
+
 FAILOVER = """
 seed 1
 nodes 1 2 3
@@ -630,6 +669,8 @@ SHOWS: dict[str, Plan] = {
     "amf-failed-step-alone": parse(AMF_STEP_DIES),
     "amf-no-rest": parse(AMF_MAINTENANCE),
     "amf-mount-forgotten": parse(AMF_DISK_IN_USE),
+    "amf-disk-after-lease": parse(AMF_DISK_STAYS_MOUNTED),
+    "amf-disk-stays-free": parse(AMF_DISK_AFTER_RETURN),
     "amf-after-ignored": parse(AMF_ROLES),
     "kv-reader-forgotten": parse(KV_SLOW_READER),
     "kv-reader-cut-off": parse(KV_SLOW_READER),

@@ -133,18 +133,25 @@ CASES = {
             "alpha beta gamma",
             DB.replace(
                 "    run",
-                "    agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv\n    stop = 2s\n    run",
+                "    agent = ocf:heartbeat:IPaddr2 ip=192.0.2.77\n    stop = 2s\n    run",
             ),
         ),
         ("db takes 20 s to stop + alpha is disconnected", "alpha is disconnected"),
         {},
         "db runs twice",
-        "mount = /dev/sdb /srv",
+        "address = 192.0.2.77/24",
+    ),
+    "a disk without a fence or a watchdog": (
+        cluster("alpha beta gamma", DB.replace("    run", "    mount = /dev/sdb /srv\n    run")),
+        ("alpha dies",),
+        {},
+        "db does not recover\n  when alpha dies: without a fence or a watchdog",
+        "self_fence: yes",
     ),
     "services that get separated": (
         cluster(
             "alpha beta gamma",
-            "service disk {\n    mount = /dev/sdb /srv\n    nodes = alpha beta\n}\n"
+            "service disk {\n    mount = nas:/srv /srv\n    nodes = alpha beta\n}\n"
             "service web {\n    run = /usr/bin/web --root=/srv/www\n    nodes = alpha gamma\n}\n",
         ),
         ("alpha dies",),

@@ -8,6 +8,7 @@ from aisexec.config.failover_report import Describe, takeover_lines
 from aisexec.config.live_totem import live_totem
 from aisexec.config.problems import Problems
 from aisexec.config.types.agent_metadata import STOP_TIMEOUT
+from aisexec.config.types.disks import needs_disk_proof
 from aisexec.config.types.failover_time import RESET_FACTOR, Loss
 from aisexec.config.types.stop_time import agents_of
 from aisexec_tools.importing.accounting import Result
@@ -36,9 +37,11 @@ def failover_lines(result: Result, describe: Describe) -> tuple[str, ...]:
         loss = loss._replace(device_timeout=DEVICE_TIMEOUT, needs_device=True)
         setup += ", a quorum device"
     lines = [f"Failover with {setup} and the default timeouts:"]
-    lines += (f"  {line}" for line in takeover_lines(loss, cluster, describe))
+    is_unfenced = loss.awaits_lease and not loss.reset_time
+    manual = [one.number for one in cluster.groups if is_unfenced and needs_disk_proof(cluster, one)]
+    lines += (f"  {line}" for line in takeover_lines(loss, cluster, describe, manual=manual))
     agents = (one for unit in cluster.units for one in agents_of(unit))
-    if loss.awaits_lease and not loss.reset_time and not all(one.times.terminate for one in agents):
+    if is_unfenced and not all(one.times.terminate for one in agents):
         lines += (
             f"  An agent without a 'stop' line has its metadata's timeout, or {STOP_TIMEOUT:g} s if it is not"
             " installed here.",

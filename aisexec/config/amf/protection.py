@@ -9,7 +9,8 @@ from aisexec.config.fence_keys import fence_topology
 from aisexec.config.model import Quorum
 from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
-from aisexec.config.types.cluster import Cluster, Kind
+from aisexec.config.types.cluster import Cluster, Group, Kind
+from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
 from aisexec.config.types.stop_time import command_timeout
 
 
@@ -32,27 +33,42 @@ def check_self_fence(root: Values, quorum: Quorum, problems: Problems) -> None:
         problems.error(where, what, "use a quorum device or three nodes, or set fence instead")
 
 
+def manual_failovers(root: Values, quorum: Quorum, cluster: Cluster) -> dict[Group, list[str]]:
+    """Return the services with an exclusive disk, each with the nodes that only an operator can take it from.
+    """
+    groups = [group for group in cluster.groups if needs_disk_proof(cluster, group)]
+    has_watchdog = root.one("amf").value("self_fence") == "yes" and not quorum.proof_needed_by
+    if has_watchdog or not (groups and quorum.provider):
+        return {}
+    fenceable = _fenceable_nodes(root)
+    units = {group: [cluster.units[number] for number in group.units] for group in groups}
+    nodes = {group: [one.node for one in units[group] if one.nodeid not in fenceable] for group in groups}
+    return {group: names for group, names in nodes.items() if names}
+
+
 def unprotected_services(root: Values, cluster: Cluster) -> Iterator[str]:
     """Yield a line for each service that can fail over from a node that has no fence and no watchdog."""
     if not cluster.groups or root.one("amf").value("self_fence") == "yes":
         return
-    fenced = _fenced_nodes(root)
+    fenced = set() if root.one("amf").value("fence_required") == "no" else _fenceable_nodes(root)
     for group in cluster.groups:
         units = [cluster.units[number] for number in group.units]
         exposed = [unit.node for unit in units if unit.nodeid and unit.nodeid not in fenced]
         if not exposed or len(units) < 2 or (len(group.instances) == 1 and not group.active):
             continue
+        if needs_disk_proof(cluster, group) and root.one("quorum").value("provider"):
+            continue  # it is never taken over by time
         steps = (one for unit in units for one in unit.components if one.kind is not Kind.CLEANUP)
         risk = "may run twice if its node freezes"
-        if any(one.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(one) for one in steps):
+        if has_exclusive_disk(cluster, group):
+            risk = "may be mounted twice, which destroys its files, if its node freezes or is isolated"
+        elif any(one.kind in (Kind.AGENT, Kind.COMMANDS) or command_timeout(one) for one in steps):
             risk = "may run twice if its node freezes, or is isolated and fails to stop it"
         yield f"{group.label} (on {', '.join(exposed)}) {risk}"
 
 
-def _fenced_nodes(root: Values) -> set[int]:
-    """Return the nodes whose services are taken over only after fencing."""
-    if root.one("amf").value("fence_required") == "no":
-        return set()
+def _fenceable_nodes(root: Values) -> set[int]:
+    """Return the nodes that have a fence device."""
     topology, targets = fence_topology(root)
     fenced = set()
     for target in targets:

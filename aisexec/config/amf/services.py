@@ -21,10 +21,11 @@ from aisexec.config.amf.standby import arranged, replicas
 from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.config.problems import Where
 from aisexec.config.types.cluster import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
+from aisexec.config.types.disks import is_disk
 
 SERVICE_KEYS: Final = (
-    "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", *PLACEMENT_KEYS,
-    *HOOK_KEYS,
+    "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
+    *PLACEMENT_KEYS, *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -80,9 +81,21 @@ def add_service(block: Block, builder: Builder) -> None:
     for key in ("with", "after", *SEPARATIONS):
         if key in items:
             builder.relations.append((items[key], name))
-    builder.add(
-        group, [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes], instances
-    )
+    units = [_unit(node, f"safSu={node.name},{group.name}", components) for node in nodes]
+    builder.add(group, _with_takeover(units, group, items.get("unfenced_takeover"), builder), instances)
+
+
+def _with_takeover(units: list[Unit], group: Group, item: Item | None, builder: Builder) -> list[Unit]:
+    """Apply `unfenced_takeover` to a service's units."""
+    if item is None or not flag(item, builder, default=False):
+        return units
+    if not (group.is_single_copy and any(map(is_disk, units[0].components))):
+        what = "'unfenced_takeover' applies only to a service that mounts a disk on one node at a time"
+        builder.problems.error(item.where, what, "remove it")
+    else:
+        what = "unfenced_takeover = yes: two nodes can mount the disk at once, which destroys its files"
+        builder.problems.warning(item.where, what, "keep this only if the storage itself admits one writer")
+    return [replace(unit, unfenced_takeover=True) for unit in units]
 
 
 def _with_probe(components: list[Component], item: Item | None, builder: Builder) -> list[Component]:

@@ -365,6 +365,8 @@ class Unit(Described):
     """The components in the order in which they start."""
     in_order: bool = added(False)
     """True if each component depends on the earlier ones, so that a failure also restarts the later ones."""
+    unfenced_takeover: bool = added(False)
+    """True if another node may mount the unit's exclusive disks without proof that this one has let go."""
 
     @property
     def is_sa_aware(self) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Cluster, Component, Kind, Unit
+from aisexec.config.types.disks import is_disk
 
 CLEANUP_STEP_TIMEOUT: Final = 10.0
 """The seconds that a service's `cleanup` command gets when the lease has expired, as in release 1.4.0."""
@@ -51,7 +52,7 @@ def _stops_last(unit: Unit) -> bool:
     return any(map(_is_last, commands))
 
 
-def _is_disk(component: Component) -> bool:
+def _is_block_mount(component: Component) -> bool:
     """Return True for a mount of a block device or an image. The guard detaches other mounts at once."""
     device, _, _, options = component.mount
     is_local = (device.startswith("/") and not device.startswith("//")) or "=" in device.partition(":")[0]
@@ -66,11 +67,12 @@ class Timeouts(NamedTuple):
     without_processes: Set[str]
     """The systemd units that the guard has to stop, because killing them would not end their work."""
 
-    def awaited(self, component: Component) -> float:
-        """Return the seconds for which other nodes wait for the component's own stop."""
+    def awaited(self, unit: Unit, component: Component) -> float:
+        """Return the seconds for which other nodes wait for the own stop of one of a unit's components."""
         if component.kind is Kind.AGENT:
             return self.of_agent(component)
-        if component.systemd_unit in self.without_processes:
+        is_unfenced_disk = unit.unfenced_takeover and is_disk(component)
+        if is_unfenced_disk or component.systemd_unit in self.without_processes:
             return component.times.terminate
         return command_timeout(component)
 
@@ -99,9 +101,9 @@ def node_stop_stages(cluster: Cluster, needed: Set[int], units: Sequence[Unit], 
     """Return the stop times of a node's units. `needed` has the groups that another one runs `after`."""
     first = last = in_turn = 0.0
     for unit in units:
-        own = sum(timeouts.awaited(one) for one in unit.components if not _is_last(one))
+        own = sum(timeouts.awaited(unit, one) for one in unit.components if not _is_last(one))
         first = max(first, own)
-        last = max(last, sum(timeouts.awaited(one) for one in unit.components if _is_last(one)))
+        last = max(last, sum(timeouts.awaited(unit, one) for one in unit.components if _is_last(one)))
         if unit.group in needed or cluster.groups[unit.group].needs:
             in_turn += own
     return Stages(ordered_stop_time(cluster, units, timeouts), max(first, in_turn), last)
@@ -110,7 +112,7 @@ def node_stop_stages(cluster: Cluster, needed: Set[int], units: Sequence[Unit], 
 def ordered_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeouts) -> float:
     """Return the seconds until the guard has ended the last stop that other nodes wait for.
 
-    They do not wait for an unmount, but that of a disk delays the stops that follow it.
+    They wait for an unmount only with `unfenced_takeover`, but that of any disk delays the stops after it.
     """
     by_group = defaultdict(list)
     for unit in units:
@@ -123,10 +125,10 @@ def ordered_stop_time(cluster: Cluster, units: Sequence[Unit], timeouts: Timeout
         for unit in by_group[number]:
             time = begins[number]
             for one in reversed(unit.components):
-                if seconds := timeouts.awaited(one):
+                if seconds := timeouts.awaited(unit, one):
                     time += seconds
                     longest = max(longest, time)
-                elif _is_disk(one):
+                elif _is_block_mount(one):
                     time += one.times.terminate
             end = max(end, time)
         for other in cluster.groups[number].needs:
@@ -144,7 +146,7 @@ def unit_stop_time(unit: Unit, needed: Set[int], timeouts: Timeouts) -> float | 
     """
     if _stops_last(unit) or not all(one.times.terminate for one in agents_of(unit)):
         return None
-    seconds = sum(map(timeouts.awaited, unit.components), 0.0)
+    seconds = sum((timeouts.awaited(unit, one) for one in unit.components), 0.0)
     return None if seconds and unit.group in needed else seconds
 
 

@@ -218,6 +218,13 @@ class Explanations:
         may_fence = is_enough and not (absence.wait.is_cut_off or facts.services.is_in_maintenance(nodeid))
         return Release.FENCE if may_fence else Release.OPERATOR
 
+    def disk_release_of(self, nodeid: int) -> Release:
+        """Return what must happen before a node's exclusive disks can be taken over. See `release_of`."""
+        if self._if_lost(nodeid).wait.times.reset_ms:
+            return self.release_of(nodeid)
+        may_fence = self._fences.with_device([nodeid]) and not self._facts.services.is_in_maintenance(nodeid)
+        return max(self.release_of(nodeid), Release.FENCE if may_fence else Release.OPERATOR)
+
     def loss_of(self, nodeid: int, lost: Set[int], target: int, stop_time: float | None, digest: int) -> Loss:
         """Return the timing inputs for a failover from `nodeid` to `target`, if the `lost` members fail now.
 

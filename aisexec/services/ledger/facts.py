@@ -178,6 +178,8 @@ class Services(NamedTuple):
     may_run_unleased: bool = True
     """False once this node's guard process is known to enforce a lease, or to run no service."""
     has_failed_stop: bool = False
+    may_have_disks: frozenset[int] = frozenset()
+    """The absent nodes that may have an exclusive disk. They are fenced even after their release by time."""
 
     def is_in_maintenance(self, nodeid: int) -> bool:
         return not self.in_maintenance.isdisjoint((0, nodeid))

@@ -251,9 +251,10 @@ class Fences:
         if self.is_leaving and self.is_two_node:
             # A node that is shutting down must not power off the only other server.
             return
-        for nodeid in self.decision.awaited(Use.ALL):
-            absence = self.decision.absences[nodeid]
+        for nodeid, absence in self.decision.absences.items():
             wait = absence.wait
+            if wait.released == Use.ALL and nodeid not in self._facts.services.may_have_disks:
+                continue
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
             is_spared = nodeid == UNLISTED or self._facts.services.is_in_maintenance(nodeid)
             # An attempt to fence a node without a fence device only logs that the device is missing. Make

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.config.explain import explain
+from aisexec.config.explain import explain, protection_report
 from aisexec.config.failover_report import TIMES_MAX, failover_report, ring_loss
 from aisexec.config.load import Loaded, load
 from aisexec.config.store_pause import FENCE_TIME, RESUME_TIME, longest_pause
@@ -75,6 +75,36 @@ def test_service_waits_for_its_stop_timeouts_and_for_those_that_it_runs_with(tmp
     amf += "service app {\n run = /bin/true\n with = db\n}\n"
     times = [line.partition(" after")[0] for line in report(tmp_path, 3, amf=amf)[:-1]]
     assert times == ["web: at most 11.8 s", "db, app: at most 18.8 s", "vm: at most 31.8 s"]
+
+
+DISK = "service files {\n mount = /dev/sdb /srv\n run = /bin/true\n%s}\n"
+
+
+def test_disk_and_its_dependents_get_no_time_unless_the_risk_is_accepted(tmp_path: Path) -> None:
+    user = "service app {\n run = /bin/true\n after = files\n}\n"
+    fast, manual, _ = report(tmp_path, 3, amf=WEB + DISK % "" + user)
+    assert fast.startswith("web: at most 11.8 s")
+    assert manual.startswith("files, app: only after confirm-off")
+    assert report(tmp_path, 3, amf=DISK % "unfenced_takeover = yes\n")[0].startswith("files: at most 41.8 s")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "settings", "rest", "line", "said"),
+    [
+        (3, "", "", "", "No automatic failover: files mounts a disk"),
+        (2, "two_node: 1", TAKEOVER, "", "No automatic failover without fencing: set self_fence"),
+        (3, "last_man_standing: 1", WATCHDOG, "", "No automatic failover: files"),
+        (3, "", "", "unfenced_takeover = yes\n", "may be mounted twice"),
+        (3, "", WATCHDOG, "", ""),
+        (2, "two_node: 1", FENCE, "", ""),
+    ],
+)
+def test_check_names_a_disk_that_nothing_protects(tmp_path, nodes, settings, rest, line, said):
+    (tmp_path / "amf.conf").write_text(DISK % line)
+    loaded = cluster(tmp_path, nodes, settings, rest)
+    text = protection_report(loaded, derived(loaded))
+    assert said in text
+    assert bool(said) is bool(text)
 
 
 def test_fastest_of_many_services_share_a_line(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from aisexec_tools.sim.plans import restarts
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
+from aisexec_tools.sim.plans.disks import with_disk
 from aisexec_tools.sim.plans.leases import draw_short_outages
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.service_work import (
@@ -151,6 +152,7 @@ class PlanContext:
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))
+    plan = with_disk(plan) if profile in ("amf", "world") else plan
     return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan
 
 

@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import Cluster, Group, Kind, Unit
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.engine import Amf
+from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.names import EntityRef
 from aisexec.services.fencing.fence_agents import UNFENCING
 from aisexec.services.ledger.charter import Use
@@ -42,6 +43,7 @@ class Cause(Enum):
     QUORUM = "the remaining nodes have no quorum"
     PEER = "the other node cannot know whether it is powered off"
     PROOF = "the other nodes may take over only when they know that it is powered off"
+    DISK = "without a fence or a watchdog, only an operator can take its disk from the lost node"
     FENCE = "it cannot be fenced"
     PLACEMENT = "it is not allowed to run on the remaining nodes"
     PROGRAM = "its program does not run"
@@ -173,7 +175,12 @@ class RehearsedCluster(Network):
             return Cause.PROOF
         if not amf.table.may_assign:
             return Cause.QUORUM
-        if not any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes):
+        group = self.group(label)
+        needed = (group, *reachable(amf.table, group, lambda one: one.needs))
+        has_place = any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes)
+        if has_place and any(map(amf.health.view().disk_suspects, needed)):
+            return Cause.DISK
+        if not has_place:
             return Cause.PLACEMENT
         return Cause.PROGRAM
 

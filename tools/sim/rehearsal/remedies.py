@@ -36,6 +36,7 @@ device {{
 
 TO_FENCE: Final = "ADDRESS is each node's management controller; other agents: docs/operating/fencing.md"
 TO_DEVICE: Final = "needs corosync-qnetd on a host outside the cluster, and corosync-qdevice on the nodes"
+TO_WATCHDOG: Final = "needs a watchdog device on each node: docs/operating/stopping.md"
 TO_LINK: Final = "needs addresses in a second network, with its own cables and switch"
 
 
@@ -90,6 +91,13 @@ class Remedies:
         ]
         yield Remedy((*self._in_section("amf", command), *nodes), TO_FENCE)
 
+    def _disk(self, finding: Finding) -> Iterator[Remedy]:
+        if not self._model.two_node and self._values.one("amf").value("self_fence") != "yes":
+            has_device = self._values.one("resources").value("watchdog_device") not in (None, "", "off")
+            device = () if has_device else self._in_section("resources", "watchdog_device: /dev/watchdog")
+            yield Remedy((*self._in_section("amf", "self_fence: yes"), *device), TO_WATCHDOG)
+        yield from self._fence(finding)
+
     def _device(self, finding: Finding) -> Iterator[Remedy]:
         """Propose a quorum device: ffsplit breaks an even split, and lms keeps the last node quorate."""
         quorum, count = self._values.one("quorum"), len(self._nodes)
@@ -114,6 +122,10 @@ class Remedies:
             yield Remedy(self._in_section("quorum", "provider: corosync_votequorum"))
         if takeover := self._item("amf", "two_node_takeover"):
             yield Remedy((Edit(takeover, "", replaces=True),), "failover then needs an operator")
+        blocks = filter(None, map(self._block, finding.services))
+        if risks := [item for block in blocks for item in block.items if item.key == "unfenced_takeover"]:
+            removed = tuple(Edit(item.where.line, "", replaces=True, amf=True) for item in risks)
+            yield from (Remedy((*removed, *more.edits), more.note) for more in self._disk(finding))
         yield from self._without_agents(finding)
         yield from self._fence(finding)
         yield from self._device(finding)
@@ -200,26 +212,18 @@ class Remedies:
         yield Remedy(tuple(edits))
 
     def _without_agents(self, finding: Finding) -> Iterator[Remedy]:
-        """Propose built-in mounts and addresses instead of OCF agents, because the guard releases those in
-        time.
-        """
+        """Propose built-in addresses instead of OCF agents, because the guard releases those in time."""
         edits = []
         for item in (item for one in finding.services if (block := self._block(one)) for item in block.items):
             name, *words = item.value.split()
             options = dict(word.partition("=")[::2] for word in words)
-            line = ""
-            if item.key == "agent" and name.endswith(":Filesystem"):
-                line = (
-                    f"mount = {options.get('device')} {options.get('directory')} {options.get('fstype', '')}"
-                )
-            elif item.key == "agent" and name.endswith(":IPaddr2"):
+            if item.key == "agent" and name.endswith(":IPaddr2"):
                 prefix = options.get("cidr_netmask", "24")
                 line = f"address = {options.get('ip')}/{prefix} {options.get('nic', '')}"
-            if line:
                 indent = indentation(self._files.amf, item.where.line)
                 edits.append(Edit(item.where.line, indent + line.strip(), replaces=True, amf=True))
         if edits:
-            yield Remedy(tuple(edits), "built-in mounts and addresses are released before the lease expires")
+            yield Remedy(tuple(edits), "a built-in address is removed when the lease expires")
 
     # Locating and editing lines.
 
@@ -292,6 +296,7 @@ _BY_CAUSE: Final[Mapping[Cause, Callable[[Remedies, Finding], Iterator[Remedy]]]
     Cause.QUORUM: Remedies._quorum,
     Cause.PEER: Remedies._partner,
     Cause.PROOF: Remedies._fence,
+    Cause.DISK: Remedies._disk,
     Cause.FENCE: Remedies._trust_lease,
     Cause.PLACEMENT: Remedies._places,
     Cause.PROGRAM: Remedies._program,

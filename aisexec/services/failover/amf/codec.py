@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.messages import (
     ComponentPresence,
     Continue,
     DaemonRestarting,
+    DisksFree,
     EnterPhase,
     EntryKind,
     ErrorCleared,
@@ -42,6 +43,7 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NodeStopping,
     NotifyAgents,
+    OldGuardMounts,
     OrphansStopped,
     RecordStatus,
     ReleaseNode,
@@ -135,6 +137,7 @@ _REPLICA_REPORT = 24
 # The payload of a replica report: the term, and then one entry for each group.
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
+_DISKS_FREE, _OLD_GUARD = 56, 57
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -172,6 +175,10 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     LeaseConfirmed: lambda m: _Fields(Function.CONTINUE, m.ring, _LEASE_CONFIRMED, m.nodeid, m.admin_time),
     MismatchIdle: lambda m: _Fields(Function.CONTINUE, m.ring, _MISMATCH_IDLE),
     NodeStopping: lambda m: _Fields(Function.CONTINUE, m.ring, _STOPPING),
+    DisksFree: lambda m: _Fields(
+        Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
+    ),
+    OldGuardMounts: lambda m: _Fields(Function.CONTINUE, m.ring, _OLD_GUARD, payload=_pack_numbers(m.groups)),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
@@ -255,6 +262,10 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
+    if op.detail == _DISKS_FREE:
+        return DisksFree(op.number, op.unit, _unpack_numbers(payload))
+    if op.detail == _OLD_GUARD:
+        return OldGuardMounts(op.number, _unpack_numbers(payload))
     if op.detail in (_MISMATCH_IDLE, _STOPPING):
         return (NodeStopping if op.detail == _STOPPING else MismatchIdle)(op.number)
     if op.detail == _FAILBACK_DUE:

@@ -30,6 +30,7 @@ from aisexec.services.failover.amf.api.tracking import Tracking
 from aisexec.services.failover.amf.cluster.coordinator import Coordinator
 from aisexec.services.failover.amf.cluster.failback import FailbackTimers
 from aisexec.services.failover.amf.cluster.hello import Handshake
+from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -49,6 +50,7 @@ from aisexec.services.failover.amf.messages import (
     AmfMessage,
     Continue,
     DaemonRestarting,
+    DisksFree,
     EnterPhase,
     FitnessReport,
     Go,
@@ -61,6 +63,7 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NodeStopping,
     NotifyAgents,
+    OldGuardMounts,
     OrphansStopped,
     ReleaseNode,
     ReleaseUnit,
@@ -159,7 +162,8 @@ class Amf(Service):
         self._attributes: AttributeRequests = AttributeRequests(context, status, send, self._replicas)
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
-        self.health = Observer(context, status, takeover, quorum, durable, local)
+        self._old_guards = OldGuards(status, send, local)
+        self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
@@ -231,6 +235,7 @@ class Amf(Service):
         self._takeover.update_ledger(may_run_unleased=self._supervisor.may_run_unleased)
         self._coordinator.update()
         self._takeover.release()
+        self._old_guards.update()
         if has_new_mode:
             self.on_units_changed(None)
 
@@ -274,7 +279,10 @@ class Amf(Service):
             self._fitness.on_guard_ready()
             self._supervisor.on_guard_clean(event)
             self._attributes.forget_transient()
-        elif not isinstance(event, StopFailed):
+        elif isinstance(event, StopFailed):
+            # The guard is stopping everything. A restarted daemon has no lease of its own that would show it.
+            self._supervisor.void_assignments("stopped by the guard")
+        else:
             self.local.on_guard_event(event)
         if isinstance(event, Resumed | Clean):
             self._takeover.stop_times.read()
@@ -382,6 +390,10 @@ class Amf(Service):
                 self._service_lease.lease.on_renewed(message.serial)
             case Keep() if message.ring == self.status.ring_seq:
                 updates.retain(self.table, message.instances)
+            case DisksFree():
+                self._takeover.disks.on_free(message)
+            case OldGuardMounts():
+                self._old_guards.on_report(sender, message)
             case Go():
                 self._supervisor.holdings.record()
                 self._coordinator.on_go(sender, message)
@@ -515,6 +527,8 @@ class Amf(Service):
         self._attributes.fail_pending_writes()
         self._commands.pending.on_reload()
         self.local.load(table)
+        self._takeover.disks.on_reload()
+        self._old_guards.on_new_table()
         self._takeover.stop_times.read()
         self._fitness.load()
         self._replicas.on_reload()
@@ -561,6 +575,8 @@ class Amf(Service):
         self._supervisor.readoption.on_new_ring()
         self._supervisor.mismatch.on_new_ring()
         self._handshake.on_new_ring()
+        self._takeover.disks.on_new_ring(members)
+        self._old_guards.on_new_table()
         self.sync.start(ring_id.seq, trans)
 
     def sync_process(self) -> bool:

@@ -174,6 +174,28 @@ class OrphansStopped(NamedTuple):
     instance: int
 
 
+class DisksFree(NamedTuple):
+    """The absent node `nodeid` has none of the exclusive disks of these instances.
+
+    The message does not change the table, and release 1.5.0 reads it as `Continue`.
+    """
+
+    term: int
+    """The timestamp that identifies the ledger's term. Receivers ignore the message in any other term."""
+    nodeid: int
+    instances: tuple[int, ...]
+
+
+class OldGuardMounts(NamedTuple):
+    """Lists the groups whose mounts a guard from before release 1.6.0 holds on the sender.
+
+    Only the health model reads this report, and release 1.5.0 reads it as `Continue`.
+    """
+
+    ring: int
+    groups: tuple[int, ...]
+
+
 # Reports about units.
 
 
@@ -398,7 +420,7 @@ AmfMessage = (
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
     | ReplicaReport
-    | FitnessReport | ReleaseUnit | Keep | NodeStopping
+    | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | OldGuardMounts
 )  # fmt: skip
 
 Send = Callable[[AmfMessage], None]

@@ -12,6 +12,7 @@ from aisexec_tools.sim.services.amf import (
     maintained,
     one_action,
     one_active,
+    one_mount,
     placed,
     predicted,
     promoted,
@@ -36,6 +37,7 @@ AMF = SimulatedService(
     hold,
     checkers=(
         one_active.check,
+        one_mount.check,
         in_order.check,
         roles.check,
         agreement.check,

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from aisexec.config.types.cluster import (
     ALL,
+    OCF_ROOT,
     Alert,
     Check,
     Cluster,
@@ -23,6 +24,7 @@ from aisexec.config.types.cluster import (
     Times,
     Unit,
 )
+from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec_tools.sim.cluster.programs import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
@@ -41,8 +43,8 @@ MEMBERS = "members"
 """The group of external components that simulated clients register as, one for each node."""
 
 SERVICES = ("one", "two", "all")
-"""The plain services. `one` has a file system and an address. `two` has two ordered processes, a check and
-the reverse node preference. `all` runs on every node.
+"""The plain services. `one` has a network file system and an address. `two` has two ordered processes, a
+check and the reverse node preference. `all` runs on every node.
 """
 
 ON_ONE = ("one", "two")
@@ -99,6 +101,25 @@ REPLICA = Component(
     promotes=True,
 )
 
+FILES = "files"
+"""A service with an exclusive disk, which exists only if the plan sets DISK_KEY."""
+
+DISK_KEY = "sim.disk"
+"""The key whose value selects one of DISK_STEPS."""
+
+FILESYSTEM = f"{OCF_ROOT}/resource.d{FILESYSTEM_AGENT}"
+DISK_STEPS = {
+    "mount": Component("disk", Kind.MOUNT, mount=("/dev/disk", "/data", "", ""), times=Times(terminate=0.5)),
+    "agent": Component(
+        "disk",
+        Kind.AGENT,
+        instantiate=(FILESYSTEM, "start"),
+        terminate=(FILESYSTEM, "stop"),
+        env=(("OCF_RESKEY_device", "/dev/disk"), ("OCF_RESKEY_directory", "/data")),
+        times=Times(instantiate=0.0, terminate=0.5),
+    ),
+}
+
 SHORT = Times(instantiate=2.0, terminate=0.5, set_role=0.8, remove_role=0.8, end=0.5)
 LONG = Times(instantiate=2.0, terminate=0.5, set_role=1000.0, remove_role=1000.0, end=1000.0)
 
@@ -111,7 +132,7 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
     checked = replace(program, check=Check("check", ("/bin/check",), period=0.5, duration=0.2))
     cluster = Cluster(digest=1, startup=1.0, nodes=listed)
     cleanup = Component("cleanup", Kind.CLEANUP, cleanup=("/bin/clean",), times=Times(cleanup=0.1))
-    disk = Component("mount", Kind.MOUNT, mount=("/dev/disk", "/srv", "", ""), times=Times(terminate=0.1))
+    disk = Component("mount", Kind.MOUNT, mount=("nas:/srv", "/srv", "nfs", ""), times=Times(terminate=0.1))
     cluster = with_service(cluster, "one", listed, (cleanup, disk, address, program))
     cluster = with_service(cluster, "two", listed[::-1], (checked, replace(program, name="user")))
     cluster = with_service(cluster, "all", listed, (program,), copies=ALL)
@@ -129,6 +150,8 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
         "member", Kind.EXTERNAL, aware=True, healthchecks=(HEALTHCHECK,), times=SHORT
     )
     cluster = with_service(cluster, MEMBERS, listed, (member,), anywhere=True)
+    if DISK_KEY in options.keys:
+        cluster = with_service(cluster, FILES, listed, (DISK_STEPS[options.keys[DISK_KEY].text],))
     return replace(options, amf=cluster, authenticated=True)
 
 

@@ -10,6 +10,7 @@ from aisexec.services.base.lease import Lease
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.amf.admin import what_if
+from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
@@ -182,6 +183,16 @@ def _amf_mount_forgotten() -> Patches:
         return ""
 
     return [(MountDriver, "stop", ignore_failure)]
+
+
+@mutation("amf-disk-after-lease", "an exclusive disk is taken over by time", "one mount", profile="world")
+def _amf_disk_after_lease() -> Patches:
+    return [(ExclusiveDisks, "_has_let_go", lambda self, nodeid: True)]
+
+
+@mutation("amf-disk-stays-free", "a node that has rejoined counts as without a disk", "one mount")
+def _amf_disk_stays_free() -> Patches:
+    return [(ExclusiveDisks, "on_new_ring", lambda self, members: None)]
 
 
 @mutation("amf-after-ignored", "a service does not wait for its dependencies", "steps")

@@ -12,6 +12,7 @@ from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
+from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.table.preferences import decide
 from aisexec.services.failover.amf.table.records import ACTIVE, NodeState, Plan
 from aisexec.services.failover.amf.table.scheduler import candidates
@@ -52,8 +53,9 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     releases = {nodeid: health.release_of(nodeid) for nodeid in awaited}
     seconds = _seconds(table, takeover, moves, lost, awaited)
     for row, source, target in moves:
-        nodeid = max(awaited, key=lambda one: (releases[one], one == source.nodeid), default=source.nodeid)
-        release = releases.get(nodeid, Release.TIME)
+        waits = [(release, one == source.nodeid, one) for one, release in releases.items()]
+        waits += ((release, True, one) for one, release in _disk_waits(table, health, takeover, source, lost))
+        release, _, nodeid = max(waits, default=(Release.TIME, True, source.nodeid))
         if target is None:
             yield row._replace(note="nobody")
         elif table.is_in_maintenance(target.nodeid):
@@ -64,6 +66,19 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
         else:
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+
+
+def _disk_waits(
+    table: Table, health: Observer, takeover: Takeover, source: Unit, lost: Set[int]
+) -> Iterator[tuple[int, Release]]:
+    """Yield the nodes that may keep a disk of the service, or of one that it starts `after`."""
+    own = table.cluster.groups[source.group]
+    for group in (own, *reachable(table, own, lambda one: one.needs)):
+        nodes = set(takeover.disks.suspects(group))
+        holders = {table.cluster.units[unit].nodeid for one in group.instances for unit in table.actives(one)}
+        if holders <= lost:  # otherwise a survivor holds the disk, which shows that no lost node has it
+            nodes |= table.nodes_of(group) & lost
+        yield from ((one, health.disk_release_of(group, one)) for one in nodes)
 
 
 def _moves(table: Table, groups: list[Group], then: Plan) -> Iterator[Move]:

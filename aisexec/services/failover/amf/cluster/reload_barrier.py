@@ -61,15 +61,15 @@ class ReloadBarrier:
         self._status.table.leftovers.discard(nodeid)
         self._awaited.discard(nodeid)
 
-    def release(self, lost: Set[int]) -> bool:
+    def release(self, lost: Set[int], barred: Set[str]) -> bool:
         """Let the new units start if that is safe. Return True if this call has unblocked any unit.
 
         `lost` holds the absent or mismatched nodes that may still run services. The new units wait for the
         mismatched ones among them, which have another amf.conf and so might run a new unit under its old
-        name.
+        name. The units in `barred` stay blocked, because they wait for a disk (see disks.py).
         """
         new, local = self._local.neighbours.new, self._local
-        if not new or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:
+        if new <= barred or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:
             return False
-        new.clear()
+        new &= barred
         return True

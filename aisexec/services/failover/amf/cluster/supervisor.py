@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 from aisexec.services.base.lease import RENEWAL
@@ -117,8 +117,18 @@ class Supervisor:
             host.mode = Mode.STOP
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
-        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost)
+        barred = self._bar_disks()
+        released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost, barred)
         return released or (host.mode, host.is_supervising) != before
+
+    def _bar_disks(self) -> Set[str]:
+        """Hold back the units whose disks an absent node may have, and return their names."""
+        lease, disks = self.service_lease, self._takeover.disks
+        # After a daemon restart, the guard's lease is still running although this daemon has none yet.
+        has_lapsed = lease.has_lapsed and not self.readoption.is_pending
+        disks.update(is_void=self._must_report_idle or has_lapsed or lease.pause_recovery.is_waiting)
+        self._local.neighbours.new |= disks.barred
+        return disks.barred
 
     def recheck(self) -> None:
         """Have the next `settle` re-evaluate all local units."""

@@ -14,6 +14,7 @@ from math import ceil, inf
 from aisexec.config.types.cluster import Group
 from aisexec.config.types.stop_time import Stages
 from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.messages import Keep, ReleaseNode, ReleaseUnit, Send
@@ -41,6 +42,7 @@ class Takeover:
         self.idle: set[int] = set()
         """The mismatched members that have reported in this ring that they run nothing."""
         self.stop_times = StopTimes(local, status, ledger.explain.stop_digest, self._on_stop_times_read)
+        self.disks = ExclusiveDisks(status, send, local, ledger)
         self.wants_unleased = self.has_failed_stop = False
         self._reset_time = 0.0
         self._without_ledger: set[int] = set()
@@ -74,6 +76,8 @@ class Takeover:
         if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
             self._read_own_stop_times()
         hosts = frozenset(table.nodes.keys() | self.lost)
+        # Outside a term no proof counts, and the next term must not fence a node for which it has one.
+        suspected = self.disks.suspected() if self.ledger.decision.term else ()
         services = facts.Services(
             {node.nodeid: node.name for node in table.cluster.nodes},
             hosts,
@@ -84,6 +88,7 @@ class Takeover:
             self.wants_unleased,
             may_run_unleased,
             self.has_failed_stop,
+            frozenset(nodeid for nodeid, _ in suspected),
         )
         self.ledger.set_services(services)
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from aisexec.services.failover.amf.health.view import Absence, View, confirm_off_step
 from aisexec.services.fencing.messages import Departure
-from aisexec_ipc.health import NodeHealth, NodeState, Release
+from aisexec_ipc.health import NodeHealth, NodeState, Release, abbreviate
 from aisexec_ipc.layouts.amf import Entity
 
 NOT_JOINED: Final = "It has not joined since this node's daemon started"
@@ -72,6 +72,9 @@ def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
         reason = f"{silence}, and may be running services. A takeover waits for {absence.awaited}."
         if risky := absence.release is not Release.TIME:
             step = confirm_off_step(name)
+    elif absence.disks:
+        reason = f"{silence}, and may still have the disk of {abbreviate(absence.disks)} mounted."
+        step, risky = confirm_off_step(name), True
     elif view.may_run_twice:
         reason = f"{silence}. If it is only cut off, it runs the services too (split brain)."
     else:

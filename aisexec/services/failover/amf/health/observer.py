@@ -6,11 +6,12 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Final
 
-from aisexec.config.types.cluster import Instance
+from aisexec.config.types.cluster import Group, Instance
 from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.durable.engine import Durable
+from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -38,6 +39,7 @@ class Observer:
         quorum: Quorum,
         durable: Durable | None,
         local: LocalUnits,
+        old_guards: OldGuards,
     ) -> None:
         self._context = context
         self._status = status
@@ -45,6 +47,7 @@ class Observer:
         self._quorum = quorum
         self._durable = durable
         self._local = local
+        self._old_guards = old_guards
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -98,6 +101,9 @@ class Observer:
             fence_tests=cache(ledger.fences.failed_tests),
             release_of=self.release_of,
             requires_fence=ledger.decision.requires_fence,
+            disk_suspects=self._takeover.disks.suspects,
+            disk_release_of=self.disk_release_of,
+            old_guards=self._old_guards.nodes_with,
         )
 
     def _here(self, group: int) -> Here:
@@ -128,6 +134,11 @@ class Observer:
             return Release.OPERATOR
         return ledger.explain.release_of(nodeid)
 
+    def disk_release_of(self, group: Group, nodeid: int) -> Release:
+        """Return what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
+        needs_proof = self._takeover.disks.needs_proof(group)
+        return self._ledger.explain.disk_release_of(nodeid) if needs_proof else Release.TIME
+
     def lost_since(self, nodeid: int) -> float | None:
         """Return the Unix time when an absent node was last in a ring with this one, if it ever was."""
         context, lost_at = self._context, self._ledger.fences.lost_at.get(nodeid)
@@ -136,7 +147,8 @@ class Observer:
     def _absence(self, nodeid: int) -> Absence:
         fences = self._ledger.fences
         departure, has_joined = fences.monitor.departures.get(nodeid), fences.has_joined(nodeid)
-        return self._wait_for(nodeid)._replace(departure=departure, has_joined=has_joined)
+        disks = tuple(group.label for one, group in self._takeover.disks.suspected() if one == nodeid)
+        return self._wait_for(nodeid)._replace(departure=departure, has_joined=has_joined, disks=disks)
 
     def _wait_for(self, nodeid: int) -> Absence:
         ledger, since = self._ledger, self.lost_since(nodeid)

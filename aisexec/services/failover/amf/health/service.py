@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
+from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.health.nodes import fence_step, maintenance_step
 from aisexec.services.failover.amf.health.targets import NO_VOTE, reachable, remedy, takeover_problem
 from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step, device_step
@@ -71,10 +72,12 @@ class _Service:
         state, reason, step, risky, since, in_transition = (
             self._runs_twice()
             or self._cannot_stop()
+            or self._awaits_disk()
             or self._on_lost_node()
             or self._stopped_on_purpose()
             or self._not_running()
             or self._broken()
+            or self._under_old_guard()
             or self._unprotected(spares, problems)
             or self._unfenceable()
             or self._impaired()
@@ -151,6 +154,28 @@ class _Service:
         step = f"{NOT_BY_HAND} {confirm_off_step(self.view.names[slowest])}" if risky else NOT_BY_HAND
         since = self._lost_since(awaited)
         return Verdict(state, f"{reason} for {what}.", step, risky, since, release is not Release.OPERATOR)
+
+    def _awaits_disk(self) -> Verdict | None:
+        """Return the verdict for a service that an absent node's disk holds up for longer than its lease."""
+        view, group = self.view, self.group
+        if any(map(self._is_reported_running, self.active)):
+            return None
+        releases = {one: view.disk_release_of(group, one) for one in view.disk_suspects(group)}
+        absences = {one: view.absences[one] for one in releases if one in view.absences}
+        nodes = [one for one, has in absences.items() if not has.awaited or has.release < releases[one]]
+        if not nodes or _is_switched_off(self.table, group, [self.instance.number]):
+            return None
+        slowest = max(nodes, key=releases.__getitem__)
+        name, is_manual = view.names[slowest], releases[slowest] is Release.OPERATOR
+        what = "an operator" if is_manual else f"fencing of {name}"
+        if any(one.awaited for one in absences.values()):
+            state, reason = Health.UNKNOWN, f"It may be running on {view.named(absences)} (node lost)"
+        else:
+            state, reason = Health.FAILED, "It is not running"
+        cause = f"{view.named(nodes)} may still have its disk mounted"
+        reason = f"{reason}. Its start waits for {what}, because {cause}."
+        step = f"{NOT_BY_HAND} {confirm_off_step(name)}"
+        return Verdict(state, reason, step, True, self._lost_since(nodes), not is_manual)
 
     def _on_lost_node(self) -> Verdict | None:
         if self.active:
@@ -311,6 +336,19 @@ class _Service:
 
     # Services that work.
 
+    def _under_old_guard(self) -> Verdict | None:
+        for name in (self.view.named([one]) for one in self.view.old_guards(self.group.number)):
+            reason = (
+                f"On {name}, a guard from before release 1.6.0 holds its mount. When the lease expires, that"
+                " guard can shut down the wrong file system."
+            )
+            step = (
+                f"Move the services off {name} and restart its daemon: aisctl node standby {name};"
+                f" systemctl restart corosync (on {name}); aisctl node unstandby {name}"
+            )
+            return Verdict(Health.DEGRADED, reason, step)
+        return None
+
     def _unprotected(self, spares: list[Unit], problems: dict[int, str]) -> Verdict | None:
         view, table = self.view, self.table
         for unit in self.active:
@@ -347,7 +385,15 @@ class _Service:
         view = self.view
         for nodeid in (unit.nodeid for unit in self.active if unit.nodeid):
             tests, name = view.fence_tests(nodeid), view.named([nodeid])
-            if tests is not None and tests.is_fatal and view.release_of(nodeid) is Release.FENCE:
+            disk_release = view.disk_release_of(self.group, nodeid)
+            if disk_release is Release.OPERATOR:
+                reason = (
+                    f"It does not fail over if {name} is lost, because no fence device or watchdog would take"
+                    f" its disk from {name}."
+                )
+                return Verdict(Health.DEGRADED, reason, f"{DISK_REMEDY}.")
+            releases = view.release_of(nodeid), disk_release
+            if tests is not None and tests.is_fatal and Release.FENCE in releases:
                 reason = f"It cannot fail over safely, because {name} cannot be fenced: {tests.problems}."
                 return Verdict(Health.DEGRADED, reason, fence_step(name))
         return None

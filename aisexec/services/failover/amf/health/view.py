@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from aisexec.config.types.cluster import Group
 from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
@@ -30,6 +31,8 @@ class Absence(NamedTuple):
     """Why the node is off, if a member knows that."""
     has_joined: bool = True
     """True if this daemon has seen the node as a member, or the ledger's term records that it was one."""
+    disks: tuple[str, ...] = ()
+    """The services whose exclusive disks the node may still have mounted."""
 
 
 class Here(NamedTuple):
@@ -65,6 +68,12 @@ class View:
     release_of: Callable[[int], Release]
     """Returns what a takeover from a member would wait for."""
     requires_fence: bool
+    disk_suspects: Callable[[Group], list[int]]
+    """Returns the absent nodes that may have a group's exclusive disk."""
+    disk_release_of: Callable[[Group, int], Release]
+    """Returns what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
+    old_guards: Callable[[int], list[int]]
+    """Returns the members on which a guard from before release 1.6.0 holds a mount of a group."""
 
     def runs_here(self, group: int) -> bool:
         """Return True if this node is known to be doing the active work of a group."""

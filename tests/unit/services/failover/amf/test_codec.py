@@ -25,6 +25,7 @@ from aisexec.services.failover.amf.messages import (
     ComponentPresence,
     Continue,
     DaemonRestarting,
+    DisksFree,
     EnterPhase,
     EntryKind,
     ErrorCleared,
@@ -42,6 +43,7 @@ from aisexec.services.failover.amf.messages import (
     NodeRunning,
     NodeStopping,
     NotifyAgents,
+    OldGuardMounts,
     OrphansStopped,
     RecordStatus,
     ReleaseNode,
@@ -177,11 +179,14 @@ def test_message_round_trips_through_the_released_encoding(message, text):
     assert decode_stamp(data) == (TIME, DIGEST)
 
 
+NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
+
+
 def test_every_message_type_has_a_released_encoding():
-    assert {type(message) for message, _ in MESSAGES} == set(get_args(AmfMessage)) - {Keep, NodeStopping}
+    assert {type(one) for one, _ in MESSAGES} == set(get_args(AmfMessage)) - set(map(type, NEW_MESSAGES))
 
 
-@pytest.mark.parametrize("message", [Keep(8, (0, 3)), NodeStopping(8)])
+@pytest.mark.parametrize("message", NEW_MESSAGES)
 def test_new_message_is_sent_under_a_function_that_the_previous_release_knows(message):
     data = encode(message, TIME, DIGEST)
     assert AMF_OP.unpack(data).header.id & 0xFFFF == Function.CONTINUE

@@ -1,0 +1,318 @@
+"""A service with an exclusive disk is taken over only from a node that is known to have let go of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.config.types.quorum import QuorumOptions
+from aisexec.icmap import text
+from aisexec.services.failover.amf import codec
+from aisexec.services.failover.amf.cluster.disks import ExclusiveDisks
+from aisexec.services.failover.amf.messages import DisksFree
+from aisexec_ipc.health import Health, Release
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.history import Notified
+from tests.harness.failover import NAMES, Failover
+
+pytestmark = pytest.mark.tier("ci")
+
+FILES = "service files {\n mount = /dev/sdb /srv\n run = /usr/sbin/smbd\n}\n"
+WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
+FENCE = {"amf.fence": text("/usr/local/sbin/power-off")}
+WATCHDOG = {"amf.self_fence": text("yes"), "resources.watchdog_device": text("/dev/watchdog")}
+LONG = 45
+"""Seconds after which every lease, stop timeout and watchdog has expired."""
+
+
+def with_line(line):
+    return FILES.replace("}", f" {line}\n}}")
+
+
+def started(conf=FILES + WEB, nodes=3, keys=(), **more):
+    cluster = Failover(conf, nodes, keys, **more).start()
+    assert cluster.runs("files", "alpha")
+    cluster.pass_time(1)
+    return cluster
+
+
+def health(cluster, at="beta", service="files"):
+    return next(one for one in cluster.health(at).services if one.name == service)
+
+
+def waits(cluster, service="files"):
+    cluster.pass_time(LONG)
+    return cluster.running(service, "mount") == cluster.running(service) == []
+
+
+def confirm_off(cluster, name, at="beta"):
+    assert cluster.order(Operation.GONE, str(NAMES.index(name) + 1), at=at) == "OK"
+
+
+def without_alpha(conf=FILES + WEB):
+    cluster = started(conf)
+    cluster.node("alpha").power_off()
+    assert waits(cluster)
+    return cluster
+
+
+def power_cycle(cluster, *names):
+    for name in names:
+        cluster.node(name).power_off()
+    cluster.pass_time(10)
+    for name in names:
+        cluster.node(name).start()
+
+
+@pytest.mark.tier("test")
+def test_takeover_waits_for_the_operator_and_other_services_do_not():
+    cluster = without_alpha()
+    assert cluster.running("web") == ["beta"]
+    for name in ("beta", "gamma"):
+        files, alpha = health(cluster, name), cluster.health(name).nodes[0]
+        assert (files.state, files.in_transition, files.may_lose_data) == (Health.FAILED, False, True)
+        assert "waits for an operator, because alpha may still have its disk mounted" in files.reason
+        assert "may still have the disk of files mounted" in alpha.reason
+        assert "aisctl node confirm-off alpha" in alpha.next_step in files.next_step
+        assert any("aisctl node confirm-off alpha" in line for line in cluster.why("files", name))
+    confirm_off(cluster, "alpha", at="gamma")
+    assert cluster.runs("files", "beta", within=1)
+
+
+def test_status_names_the_operator_before_the_lease_has_expired():
+    cluster = started()
+    cluster.node("alpha").power_off()
+    cluster.settle([2, 3], 10)
+    assert cluster.wait(lambda: cluster.engine("beta").table.may_assign, 1)
+    files = health(cluster)
+    assert (files.state, files.in_transition) == (Health.UNKNOWN, False)
+    assert "waits for an operator" in files.reason
+
+
+def test_unfenced_service_is_degraded_and_what_if_says_who_is_needed():
+    cluster = started(FILES + WEB.replace("}", " after = files\n}") + WEB.replace("web", "mail"))
+    files = health(cluster)
+    assert files.state is Health.DEGRADED
+    assert "does not fail over if alpha is lost" in files.reason
+    assert "self_fence" in files.next_step and "two_node" in files.next_step  # noqa: PT018
+    assert health(cluster, service="mail").state is Health.HEALTHY
+    manual = "nobody until alpha is confirmed off; then beta"
+    notes = {row.label: row.note for row in cluster.what_if("alpha")}
+    assert notes == {"files": manual, "web": manual, "mail": "beta"}
+
+
+@pytest.mark.parametrize(
+    ("keys", "release"),
+    [
+        (FENCE, Release.FENCE),
+        (FENCE | {"amf.fence_required": text("no")}, Release.FENCE),
+        (WATCHDOG, Release.TIME),
+    ],
+)
+def test_fence_or_watchdog_makes_the_takeover_automatic(keys, release):
+    cluster = started(FILES, keys=keys)
+    assert health(cluster).state is Health.HEALTHY
+    assert [(row.note, row.presence) for row in cluster.what_if("alpha")] == [("beta", release)]
+    cluster.node("alpha").power_off()
+    assert cluster.runs("files", "beta", within=LONG)
+
+
+def test_fence_that_is_not_required_is_retried_after_the_lease():
+    cluster = started(keys=FENCE | {"amf.fence_required": text("no")})
+    cluster.fence_devices.fails = True
+    cluster.node("alpha").power_off()
+    assert waits(cluster)
+    assert cluster.running("web") == ["beta"]
+    assert "waits for fencing of alpha" in health(cluster).reason
+    cluster.fence_devices.fails = False
+    assert cluster.runs("files", "beta", within=120)
+
+
+def test_two_node_takeover_does_not_take_a_disk():
+    two = QuorumOptions(two_node=True, wait_for_all=True)
+    cluster = started(nodes=2, keys={"amf.two_node_takeover": text("yes")}, quorum=two)
+    cluster.node("alpha").power_off()
+    assert waits(cluster)
+    assert cluster.running("web") == ["beta"]
+
+
+def test_accepted_risk_is_healthy_and_waits_for_the_stop_timeout_of_the_mount():
+    cluster = started(with_line("unfenced_takeover = yes") + WEB)
+    assert health(cluster).state is Health.HEALTHY
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta")
+    since = cluster.now
+    assert cluster.runs("files", "beta", within=LONG)
+    assert cluster.now - since == pytest.approx(30, abs=1)
+
+
+def test_node_that_returns_ends_the_wait():
+    cluster = without_alpha()
+    cluster.node("alpha").start()
+    assert cluster.runs("files", "beta")
+
+
+def test_node_that_left_cleanly_does_not_block():
+    cluster = started()
+    cluster.node("alpha").leave()
+    assert cluster.runs("files", "beta", within=5)
+
+
+def test_node_that_left_cleanly_is_not_fenced_in_a_later_ring():
+    cluster = started(nodes=5, keys=FENCE)
+    for name in ("gamma", "delta"):
+        cluster.node(name).leave()
+        cluster.pass_time(10)
+    assert not any(isinstance(one, Notified) and one.event == "off" for one in cluster.history.records)
+    assert not cluster.engine()._ledger.fences.monitor.history.actions
+
+
+def test_node_that_cannot_run_the_service_does_not_block():
+    cluster = started(with_line("nodes = alpha beta"))
+    cluster.node("gamma").power_off()
+    power_cycle(cluster, "alpha", "beta")
+    assert cluster.runs("files", "alpha", within=LONG)
+
+
+@pytest.mark.parametrize("keys", [{}, WATCHDOG])
+def test_cluster_that_restarts_without_a_node_waits_even_with_a_watchdog(keys):
+    cluster = started(keys=keys)
+    cluster.node("gamma").power_off()
+    power_cycle(cluster, "alpha", "beta")
+    assert waits(cluster)
+    assert cluster.running("web") == ["alpha"]
+    confirm_off(cluster, "gamma")
+    assert cluster.runs("files", "alpha", within=1)
+
+
+@pytest.mark.parametrize("restart", ["", "upgrade", "kill"])
+def test_service_moves_after_a_spare_node_is_lost(restart):
+    cluster = started(nodes=5)
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    if restart:
+        cluster.node("beta").guard.restart(restart)
+        cluster.pass_time(10)
+    assert cluster.order(Operation.LOCK, "files") == "OK"
+    assert cluster.runs("files")
+    assert cluster.order(Operation.LOCK, "alpha") == cluster.order(Operation.UNLOCK, "files") == "OK"
+    assert cluster.runs("files", "beta", within=1)
+
+
+def test_holder_keeps_the_service_through_a_restart_of_its_daemon():
+    cluster = started()
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    cluster.node("alpha").guard.restart("upgrade")
+    cluster.pass_time(10)
+    assert cluster.running("files") == ["alpha"]
+    assert cluster.order(Operation.SI_SWAP, "files", "beta") == "OK"
+    assert cluster.runs("files", "beta", within=1)
+
+
+@pytest.mark.parametrize(("keys", "resumes"), [({}, True), (WATCHDOG, False)])
+def test_last_holder_resumes_after_a_loss_of_quorum_unless_it_could_be_replaced(keys, resumes):
+    cluster = started(keys=keys)
+    cluster.node("gamma").power_off()
+    cluster.pass_time(20)
+    power_cycle(cluster, "beta")
+    assert cluster.running("files") == []
+    assert waits(cluster) is not resumes
+
+
+def test_node_that_has_been_back_counts_again():
+    cluster = started()
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    cluster.node("gamma").start()
+    cluster.pass_time(10)
+    assert cluster.order(Operation.SI_SWAP, "files", "gamma") == "OK"
+    assert cluster.runs("files", "gamma")
+    cluster.node("gamma").power_off()
+    assert waits(cluster)
+
+
+def test_waiting_service_can_be_moved_and_stopped():
+    cluster = without_alpha()
+    assert cluster.order(Operation.LOCK, "beta", at="beta") == "OK"
+    assert waits(cluster)
+    assert cluster.order(Operation.LOCK, "files", at="beta") == "OK"
+    cluster.pass_time(1)
+    assert health(cluster).state is Health.STOPPED
+    confirm_off(cluster, "alpha")
+    assert cluster.order(Operation.UNLOCK, "files", at="beta") == "OK"
+    assert cluster.runs("files", "gamma", within=1)
+
+
+@pytest.mark.parametrize("name", ["files", "share"])
+def test_reload_that_removes_the_lost_node_or_renames_the_service_does_not_end_the_wait(name):
+    cluster = without_alpha()
+    cluster.reload(with_line("nodes = beta gamma").replace("files", name) + WEB, at="beta")
+    assert waits(cluster, name)
+    confirm_off(cluster, "alpha")
+    assert cluster.runs(name, "beta", within=1)
+
+
+def test_reload_that_accepts_the_risk_ends_the_wait():
+    cluster = without_alpha()
+    cluster.reload(with_line("unfenced_takeover = yes") + WEB, at="beta")
+    assert cluster.runs("files", "beta", within=5)
+
+
+def test_disk_that_is_added_while_a_node_is_lost_is_mounted():
+    cluster = Failover(WEB).start()
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    cluster.reload(FILES + WEB)
+    assert cluster.runs("files", "alpha", within=5)
+
+
+def test_replica_runs_but_is_not_promoted_while_its_mount_waits():
+    conf = FILES.replace(" mount", " agent = ocf:linbit:drbd drbd_resource=r0\n standby = all\n mount")
+    cluster = Failover(conf).start()
+    assert cluster.wait(lambda: cluster.running("files", "mount"), 20)
+    cluster.pass_time(3)
+    (old,) = cluster.running("files", "mount")
+    others = [name for name in NAMES[:3] if name != old]
+    cluster.node(old).power_off()
+    assert waits(cluster)
+    assert sorted(cluster.running("files", "drbd")) == others
+    runners = [one for name in others for one in cluster.engine(name).local.runners.values()]
+    assert not any(one.unit.agent.promoted for one in runners)
+    confirm_off(cluster, old, at=others[0])
+    assert cluster.wait(lambda: cluster.running("files", "mount"), 5)
+
+
+def test_member_that_knows_nothing_of_disks_has_the_same_table(monkeypatch):
+    """Delta acts as release 1.5.0, for which the report is `Continue` and no unit is held back."""
+    for name in ("update", "on_free"):
+        act = getattr(ExclusiveDisks, name)
+
+        def unless_old(self, *arguments, act=act, **more):
+            return None if self._status.nodeid == 4 else act(self, *arguments, **more)
+
+        monkeypatch.setattr(ExclusiveDisks, name, unless_old)
+    cluster, sent = started(nodes=5), []
+    encode = codec._ENCODERS[DisksFree]
+    monkeypatch.setitem(codec._ENCODERS, DisksFree, lambda one: sent.append(one) or encode(one))
+    cluster.node("epsilon").power_off()
+    cluster.pass_time(10)
+    cluster.node("alpha").power_off()
+    assert waits(cluster)
+    tables = [list(codec.snapshot(cluster.engine(name).table)) for name in NAMES[1:4]]
+    assert sent
+    assert tables[0] == tables[1] == tables[2]
+
+
+def test_mount_under_an_old_guard_degrades_the_status_on_all_nodes():
+    cluster = Failover(FILES.replace("/dev/sdb", "nas:/srv") + WEB)
+    cluster.node("alpha").guard.release = "1.5.0"
+    assert cluster.start().runs("files", "alpha")
+    cluster.pass_time(1)
+    files = health(cluster, "gamma")
+    assert (files.state, health(cluster, service="web").state) == (Health.DEGRADED, Health.HEALTHY)
+    assert "On alpha, a guard from before release 1.6.0 holds its mount" in files.reason
+    assert "aisctl node standby alpha; systemctl restart corosync" in files.next_step
+    assert cluster.order(Operation.LOCK, "alpha") == "OK"
+    assert cluster.runs("files", "beta")
+    cluster.pass_time(1)
+    assert health(cluster, "gamma").state is Health.HEALTHY

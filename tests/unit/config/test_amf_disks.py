@@ -1,0 +1,73 @@
+"""Which services have an exclusive disk, and what the checks of the configuration say about them."""
+
+import pytest
+
+from aisexec.config.amf.grammar import parse
+from aisexec.config.amf.load import build_cluster
+from aisexec.config.model import Node
+from aisexec.config.problems import Problems
+from aisexec.config.types.disks import has_exclusive_disk, needs_disk_proof
+
+NODES = [Node(1, "192.0.2.1", "alpha"), Node(2, "192.0.2.2", "beta")]
+AGENT = "agent = ocf:heartbeat:Filesystem directory=/srv"
+REPLICA = "agent = ocf:heartbeat:pgsql\nstandby = all"
+
+
+def built(lines):
+    problems = Problems()
+    text = f"service files {{\n{lines}\nrun = /bin/true\n}}\n"
+    return build_cluster(parse(text.encode(), "amf.conf", problems), NODES, problems), problems
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_exclusive"),
+    [
+        ("mount = /dev/sdb /srv", True),
+        ("mount = /dev/disk/by-path/ip-192.0.2.9:3260-lun-0 /srv xfs noatime", True),
+        ("mount = UUID=0a1b /srv ext4 errors=remount-ro", True),
+        ("mount = LABEL=data /srv ext4 ro,rw", True),
+        ("mount = /shared/disk.img /srv ext4 loop", True),
+        ("mount = /dev/sdb /srv fuse.exfat", True),
+        ("mount = tank/data /srv zfs", True),
+        (f"{AGENT} device=/dev/sdb fstype=ext4", True),
+        (f"{AGENT} device='-L data'", True),
+        (f"{REPLICA}\nmount = /dev/drbd0 /srv", True),
+        (f"mount = /dev/sdb /srv\n{REPLICA}", False),
+        ("mount = /dev/sdb /srv\ncopies = 2", False),
+        ("mount = /dev/sdb /srv\nnodes = alpha", False),
+        ("mount = /dev/sdb /srv gfs2", False),
+        ("mount = /dev/sdb /srv ext4 noatime,ro", False),
+        ("mount = /dev/sdb /srv squashfs", False),
+        ("mount = /data /srv ext4 bind", False),
+        ("mount = /data /srv fuse.bindfs", False),
+        ("mount = nas:/data /srv", False),
+        ("mount = //nas/data /srv cifs", False),
+        ("mount = tmpfs /srv tmpfs", False),
+        (f"{AGENT} device=/dev/sdb fstype=ocfs2", False),
+        (f"{AGENT} device=/dev/sdb options=ro", False),
+        (f"{AGENT} device=nas:/data fstype=nfs", False),
+    ],
+)
+def test_definitions_alone_decide_whether_a_disk_is_exclusive(lines, is_exclusive):
+    cluster, problems = built(lines)
+    assert not problems.errors
+    assert has_exclusive_disk(cluster, cluster.groups[0]) is is_exclusive
+
+
+def test_option_accepts_the_risk_with_a_warning_and_restarts_nothing():
+    plain, _ = built("mount = /dev/sdb /srv")
+    risky, problems = built("mount = /dev/sdb /srv\nunfenced_takeover = yes")
+    assert "two nodes can mount the disk at once" in str(problems.found[0])
+    assert [needs_disk_proof(one, one.groups[0]) for one in (plain, risky)] == [True, False]
+    assert plain.units[0].components == risky.units[0].components
+    assert plain.digest != risky.digest
+
+
+@pytest.mark.parametrize("line", ["", "unfenced_takeover = no"])
+def test_digest_without_the_option_is_that_of_release_150(line):
+    assert built(f"mount = /dev/sdb /srv\n{line}")[0].digest == 7475737564942239221
+
+
+def test_option_is_refused_without_a_disk():
+    _, problems = built("mount = nas:/data /srv\nunfenced_takeover = yes")
+    assert "applies only to a service that mounts a disk" in str(problems.errors[0])
