@@ -147,7 +147,7 @@ class FakeKernel(Machine):
             if effect.log and not fails:  # only a service's main process logs
                 self.hold(process)
             if fails or (program := self.find_program(process)) is None:
-                report(f"{process.name} cannot be executed: No such file or directory")
+                report(f"{process.name} cannot be started: No such file or directory")
                 process.exit(NOT_EXECUTED)
                 return
             if not self.fault_time("late exec", effect.component):
@@ -213,7 +213,8 @@ class FakeKernel(Machine):
         for watch in list(self._watches.values()):
             if isinstance(watch, WatchUnit) and self.systemd.unit(watch.unit) is unit:
                 del self._watches[watch.number]
-                self.post(Observed(Ended(watch.number, UNKNOWN_STATUS, "has ended")))
+                why = "has ended" if unit.state == "inactive" else "has ended: signal"
+                self.post(Observed(Ended(watch.number, UNKNOWN_STATUS, why)))
 
     def set_carrier(self, link: str, *, is_up: bool) -> None:
         """Plug a link in or pull it out."""

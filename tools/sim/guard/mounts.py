@@ -200,8 +200,11 @@ class Mounts:
         mounts = (one for one in self.mounts if one.system.number == number)
         return [user for one in mounts for user in one.users if user.is_alive]
 
-    def _names(self, number: str) -> str:
-        return ", ".join(one.name for one in self._users(number))
+    def _describe_users(self, number: str) -> str:
+        """Name the users of a device, or else the other mount namespaces that have it."""
+        copies = (one.namespace for one in self.mounts if one.system.number == number)
+        holders = ", ".join(dict.fromkeys(one.name for one in copies if one is not None))
+        return _names(self._users(number)) or (holders and f"the mount namespace of {holders}")
 
     def mount_command(self, process: Process) -> None:
         """The program mount(8). Its system call goes on after SIGKILL. FUSE leaves a server behind."""
@@ -235,7 +238,7 @@ class Mounts:
             if fails:
                 return MountResolved(effect.resource, (), effect.directory, problem="Input/output error")
             return MountResolved(
-                effect.resource, (), effect.directory, node, number, is_busy, self._names(number)
+                effect.resource, (), effect.directory, node, number, is_busy, self._describe_users(number)
             )
 
         def answer(event: MountResolved) -> None:
@@ -262,7 +265,11 @@ class Mounts:
                 is_lazy = effect.is_lazy and not self._children(mount)
                 if not self.unmount(mount, is_lazy=is_lazy, by_itself=False):
                     problem = "Device or resource busy"
-            users = self._names(effect.identity.device) if number or problem else ""
+            if number:
+                users = self._describe_users(effect.identity.device)
+            else:  # the users of a bind mount's device are not all users of the bind mount
+                own = (one for one in self.mounts if problem and one.id == effect.identity.mount_id)
+                users = _names([user for one in own for user in one.users if user.is_alive])
             return MountReleased(effect.resource, (), number in self.systems, users, problem)
 
         def answer(event: MountReleased | None) -> None:
@@ -289,3 +296,7 @@ class Mounts:
             if not system.component:
                 self._machine.harmed.append(f"killed {process.name}, a user of the foreign {system.name}")
             process.kill()
+
+
+def _names(processes: list[Process]) -> str:
+    return ", ".join(one.name for one in processes)

@@ -59,6 +59,12 @@ class Network:
     def remove_own(self, address: str, device: str = "") -> None:
         self.addresses.pop((self.index(device), address), None)
 
+    def delete(self, address: str) -> None:
+        """Delete a virtual IP by hand. The kernel layer gets a netlink event, and adds it again."""
+        for key in [key for key, one in self.addresses.items() if key[1] == address and one.component]:
+            self._machine.drop(self.addresses.pop(key), by_itself=True)
+        self._machine.later(0.0, self._restore)
+
     def conflict(self, address: str, *, is_lost: bool) -> None:
         """Let another host claim an address."""
         for effect, _ in list(self._wanted.values()):
@@ -75,10 +81,11 @@ class Network:
 
     def probe(self, effect: ProbeAddress) -> None:
         def act(fails: bool) -> str:
-            if self.has(effect.address):
-                return f"{effect.address} is already assigned on this node"
+            if index := next((index for index, one in self.addresses if one == effect.address), 0):
+                where = f"on {self._devices[index - 2]}, outside cluster control"
+                return f"{effect.address}: this node already has it {where}; remove it"
             if effect.probes and effect.address in self.neighbours:
-                return f"another host has {effect.address}"
+                return f"{effect.address} is in use: another host answers for it"
             return f"probing for {effect.address} failed: Network is down" if fails else ""
 
         def answer(problem: str) -> None:
@@ -148,11 +155,14 @@ class Network:
 
     def renew(self, effect: RenewAddresses) -> None:
         self._expire_at = effect.until + LIFETIME_MARGIN
-        if effect.until > self._machine.clock.now:
+        self._restore()
+        self._watch_lifetime()
+
+    def _restore(self) -> None:
+        if self._expire_at - LIFETIME_MARGIN > self._machine.clock.now:
             for wanted, component in self._wanted.values():
                 if (wanted.interface, wanted.address) not in self.addresses:
                     self._assign(wanted, component, fails=False)
-        self._watch_lifetime()
 
     def _watch_lifetime(self) -> None:
         when, now = self._expire_at, self._machine.clock.now
