@@ -84,6 +84,8 @@ class FileSystem(Resource):
     def _find(self, context: Context, table: Sequence[Entry]) -> Entry | None:
         """Return the mount. Once it has gone, its id is dropped: a new mount of the device may get it."""
         entry = find(table, self.identity)
+        if entry is not None and self.is_lost and entry.directory != self.directory:
+            entry = None  # while no guard watched, the whole identity may have passed to another mount
         if entry is None and self.mount_id >= 0:
             self.mount_id, context.is_dirty = -1, True
         return entry
