@@ -54,6 +54,11 @@ class Shown(NamedTuple):
     cgroup: str
     """The cgroup that the unit has or will get. It is empty for a unit that has none, such as a target."""
 
+    @property
+    def is_idle(self) -> bool:
+        """True if the unit is active without a main process, as after a oneshot command."""
+        return self.state == "active" and not (self.has_job or self.has_main_process)
+
 
 @dataclass(slots=True, eq=False)
 class Unit(Resource):
@@ -63,6 +68,8 @@ class Unit(Resource):
     """True if the last lookup before a start has timed out. systemd could then use an unknown cgroup."""
     has_processes: bool = True
     """False once the unit has been seen active with an empty cgroup. Only its ExecStop can stop it then."""
+    is_examined: bool = False
+    """True once the guard has looked at the cgroup of the active unit, to decide `has_processes`."""
     command: int = 0
     """The systemctl command whose result counts, or 0."""
     start: int = 0
@@ -84,7 +91,7 @@ class Unit(Resource):
         self.is_stopping = False
 
     def _acquire(self, context: Context, event: Acquire) -> None:
-        self.state, self.has_processes, context.is_dirty = ACQUIRING, True, True
+        self.state, self.has_processes, self.is_examined, context.is_dirty = ACQUIRING, True, False, True
         self._show(context, event.request.timeout if isinstance(event.request, Run) else STUCK_TIMEOUT)
 
     def _on_shown_while_held(self, context: Context, event: Finished) -> None:
@@ -95,7 +102,7 @@ class Unit(Resource):
         self.is_unanswered = self.state is ACQUIRING and event.timed_out
         self.state, self.command = HELD, 0
         shown = self._learn(context, event)
-        if shown is not None and shown.state == "active" and not (shown.has_job or shown.has_main_process):
+        if shown is not None and shown.is_idle:
             context.emit(LookAtCgroup(self.id, self.cgroup))
 
     def _learn(self, context: Context, event: Finished) -> Shown | None:
@@ -105,8 +112,8 @@ class Unit(Resource):
         return shown
 
     def _on_cgroup_seen_while_held(self, context: Context, event: CgroupSeen) -> None:
-        if self.has_processes != event.is_populated:
-            self.has_processes, context.is_dirty = event.is_populated, True
+        if (self.has_processes, self.is_examined) != (event.is_populated, True):
+            self.has_processes, self.is_examined, context.is_dirty = event.is_populated, True, True
 
     def _release(self, context: Context, event: Release) -> None:
         if self.state is not RELEASING:
@@ -131,7 +138,6 @@ class Unit(Resource):
         if event.command != self.command:
             return
         self.command = 0
-        stop = [*KILL_UNIT, self.name] if self.has_processes else ["systemctl", "stop", self.name]
         if self.is_stopping:
             if event.status:
                 self.reason = describe_failure(["systemctl", "stop"], event)
@@ -143,6 +149,9 @@ class Unit(Resource):
             self.has_processes = True  # ExecStop has finished, so whatever is left may be killed
             self._continue(context)
         elif context.now >= self.ask_at:
+            if shown.is_idle and not self.is_examined:  # further kills would end its ExecStop
+                self.has_processes, context.is_dirty = False, True
+            stop = [*KILL_UNIT, self.name] if self.has_processes else ["systemctl", "stop", self.name]
             self.reason, self.ask_at = f"it is {shown.state}", context.now + RETRY_DELAY
             timeout = max(self.give_up_at - context.now, RETRY_DELAY)
             self.command, self.is_stopping = run_tool(context, self, stop, {}, timeout), True
