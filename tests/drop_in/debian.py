@@ -189,7 +189,7 @@ class DebianMachine:
         assert groups is not None
         self._group = groups / host.name
         self._unshare: subprocess.Popen[bytes] | None = None
-        self._init = 0
+        self.init = 0
         directory.mkdir(parents=True)
 
     def __repr__(self) -> str:
@@ -214,7 +214,7 @@ class DebianMachine:
                 stdout=console,
                 stderr=console,
             )
-        self._init = wait_until(
+        self.init = wait_until(
             self._first_process, TIMEOUT, lambda: f"{self} does not boot: {self.console()}"
         )
 
@@ -224,10 +224,10 @@ class DebianMachine:
         children = Path(f"/proc/{self._unshare.pid}/task/{self._unshare.pid}/children")
         if not children.exists() or not (pids := children.read_text().split()):
             return 0
-        self._init = int(pids[0])
-        if Path(f"/proc/{self._init}/comm").read_text() != "systemd\n":
+        self.init = int(pids[0])
+        if Path(f"/proc/{self.init}/comm").read_text() != "systemd\n":
             return 0
-        return self._init if self.call("systemctl show --property=Version")[0] == 0 else 0
+        return self.init if self.call("systemctl show --property=Version")[0] == 0 else 0
 
     def console(self) -> str:
         """Return the console output of the boot script."""
@@ -237,7 +237,7 @@ class DebianMachine:
         """Run a shell script as root with `keys` as its input, and return its exit status and output."""
         namespaces = ("--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup", "--root", "--wd")
         done = subprocess.run(
-            ["nsenter", f"--target={self._init}", *namespaces, "sh", "-euc", script],
+            ["nsenter", f"--target={self.init}", *namespaces, "sh", "-euc", script],
             env={**clean_environment(), "DEBIAN_FRONTEND": "noninteractive"},
             input=keys,
             stdout=subprocess.PIPE,
@@ -256,19 +256,19 @@ class DebianMachine:
 
     def path(self, path: str) -> Path:
         """Return the path on the host of a file of the running machine."""
-        return Path(f"/proc/{self._init}/root") / path.lstrip("/")
+        return Path(f"/proc/{self.init}/root") / path.lstrip("/")
 
     def cut_power(self) -> None:
         """Kill all of the machine's processes at once."""
         if self._unshare is None:
             return
-        if self._init:
+        if self.init:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(self._init, signal.SIGKILL)
+                os.kill(self.init, signal.SIGKILL)
         self._unshare.kill()
         self._unshare.wait(TIMEOUT)
         self._unshare = None
-        self._init = 0
+        self.init = 0
         wait_until(self._without_group, TIMEOUT, f"{self._group} is empty")
 
     close = cut_power
