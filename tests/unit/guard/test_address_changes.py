@@ -11,12 +11,22 @@ import pytest
 
 from aisexec.services.failover.amf.cluster.service_lease import UNLIMITED_LEASE
 from aisexec_guard.kernel.addresses import RECHECK_DELAY
-from aisexec_guard.protocol import AddAddress, Addressed, AllowPause, Lease, RemoveAddress, Watched, WatchLink
+from aisexec_guard.kernel.loop import PAUSE_MIN
+from aisexec_guard.protocol import (
+    AddAddress,
+    Addressed,
+    AllowPause,
+    Lease,
+    Ran,
+    RemoveAddress,
+    Run,
+    Watched,
+    WatchLink,
+)
 from aisexec_tools.lab import Network, command
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
-from tests.unit.guard.test_pauses import pause_beyond_the_lease
 
 pytestmark = [
     pytest.mark.tier("ci"),
@@ -271,7 +281,11 @@ def test_events_bring_no_address_back_while_the_lease_is_expired(lab):
     assert lab.add(VIRTUAL[0]) == lab.add(VIRTUAL[2]) == ""
     number = guard.request(WatchLink, "", "eth1")
     guard.send(AllowPause(3600.0))
-    pause_beyond_the_lease(guard)
+    assert guard.call(Run, "", ["true"], {}, [], TIMEOUT, answer=Ran).status == 0
+    with guard.paused():
+        until = soon(PAUSE_MIN + 0.2)
+        guard.send(Lease(soon(0.0)))
+        wait_until(lambda: soon(0.0) > until, TIMEOUT, "the pause is long enough")
     wait_until(lambda: not has(lab.node, VIRTUAL[2]), TIMEOUT, "the addresses are withdrawn")
     lab.node.ip("link", "set", "eth1", "down")
     assert guard.expect(Watched) == Watched(number, "eth1 is down")

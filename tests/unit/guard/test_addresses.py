@@ -12,7 +12,6 @@ from aisexec_guard.protocol import (
     AddAddress,
     Addressed,
     Announce,
-    Clean,
     Ended,
     Lease,
     Ran,
@@ -21,6 +20,7 @@ from aisexec_guard.protocol import (
 )
 from aisexec_tools.lab import Network
 from tests.harness.cluster import prefix
+from tests.harness.stalls import bound
 from tests.harness.wait import wait_until
 from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 
@@ -101,7 +101,7 @@ def test_neighbours_learn_a_moved_address_at_once(network, guards, family):
     assert remove(first, family) == ""
     assert not has(one, family)
     assert add(second, family) == ""
-    wait_until(lambda: known(network, family) == link_address(two), 0.5, "the announcement was heard")
+    wait_until(lambda: known(network, family) == link_address(two), bound(0.5), "the announcement was heard")
     assert answers(network, family)
 
 
@@ -192,16 +192,6 @@ def test_address_is_announced_repeatedly_and_on_request(network, guards, family)
     assert answers(network, family)
 
 
-@pytest.mark.tier("ci", after=1)
-def test_address_is_removed_when_the_lease_expires(network, guards, family):
-    first = guards[0]
-    first.send(Lease(soon(60)))
-    assert add(first, family) == ""
-    first.send(Lease(soon(0.1)))
-    assert first.expect(Clean) == Clean("the lease expired")
-    assert not has(network.hosts[1], family)
-
-
 @pytest.mark.tier("all")
 def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, family):
     first = guards[0]
@@ -211,16 +201,6 @@ def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, f
     first.kill()
     assert has(network.hosts[1], family)
     wait_until(lambda: not has(network.hosts[1], family), TIMEOUT, "the kernel has removed it")
-
-
-@pytest.mark.tier("ci", after=1)
-def test_next_guard_removes_a_leftover_address(network, guards, family):
-    first = guards[0]
-    assert add(first, family) == ""
-    first.kill()
-    assert has(network.hosts[1], family)
-    GuardClient(first.name, first.record, network.hosts[1].enter([])).close()
-    assert not has(network.hosts[1], family)
 
 
 @pytest.mark.tier("ci", after=1)

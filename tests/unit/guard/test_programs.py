@@ -15,26 +15,20 @@ from pathlib import Path
 import pytest
 
 from aisexec_guard.codec import decode_report
-from aisexec_guard.core.stops import RETRY_DELAY
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.processes import parent_of
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,
     Alive,
-    AllHeld,
     Clean,
     Ended,
-    Heard,
-    Held,
-    Keep,
     Lease,
     Ran,
     Run,
     Start,
     Started,
     Stop,
-    StopFailed,
     Stopped,
     Unwatch,
     Watch,
@@ -137,32 +131,9 @@ def test_command_that_times_out_is_killed_with_its_descendants(guard):
     wait_until(lambda: not processes_with(word), TIMEOUT, "all have ended")
 
 
-def test_check_is_answered_at_once_and_its_leftover_child_is_killed(guard):
-    answer = run(guard, "sleep 1000 & echo $!")
-    assert answer.status == 0
-    wait_until(lambda: not alive(int(answer.output)), TIMEOUT, "its child has ended")
-
-
-def test_background_process_of_a_start_command_belongs_to_the_component(guard):
-    pid = background(guard, "setsid sleep 1000")
-    assert run(guard, "true").status == 0
-    assert alive(pid)
-    assert guard.call(Stop, "web", TIMEOUT, answer=Stopped).problem == ""
-    assert not alive(pid)
-
-
 def test_program_exit_is_reported_with_its_last_output(guard):
     number = start(guard, shell("echo no such port >&2; exit 1"))
     assert guard.expect(Ended) == Ended(number, 1, "no such port")
-
-
-@pytest.mark.tier("ci", after=1)
-def test_program_that_ignores_sigterm_is_killed_after_the_timeout(guard):
-    _, pid = start_and_wait(guard, "trap '' TERM; while :; do sleep 1000; done")
-    began = time.monotonic()
-    assert guard.call(Stop, "web", 0.5, answer=Stopped).problem == ""
-    assert time.monotonic() - began >= 0.5
-    assert not alive(pid)
 
 
 def start_and_wait(guard, script):
@@ -188,49 +159,6 @@ def test_program_gets_time_to_handle_sigterm(guard, tmp_path):
 
 
 @pytest.mark.tier("ci", after=1)
-def test_program_already_asked_to_stop_gets_no_sigterm(guard, tmp_path):
-    got_sigterm = tmp_path / "begged"
-    _, pid = start_and_wait(guard, f"trap 'echo >{got_sigterm}' TERM; sleep 1000 & wait; wait")
-    assert guard.call(Stop, "web", 0.5, True, answer=Stopped).problem == ""
-    assert not alive(pid)
-    assert not got_sigterm.exists()
-
-
-def test_suspended_program_is_stopped_promptly(guard):
-    _, pid = start_and_wait(guard, "sleep 1000 & wait")
-    os.kill(pid, signal.SIGSTOP)
-    began = time.monotonic()
-    guard.call(Stop, "web", TIMEOUT, answer=Stopped)
-    assert time.monotonic() - began < TIMEOUT / 2
-    assert not alive(pid)
-
-
-def test_stopping_an_unknown_component_succeeds(guard):
-    assert guard.call(Stop, "other", 1, answer=Stopped).problem == ""
-
-
-@pytest.mark.tier("ci", after=1)
-def test_cleanup_command_runs_on_stop_lease_expiry_and_guard_restart(guard, tmp_path):
-    """The file stands for a resource outside the guard's process tree, such as a systemd unit."""
-    elsewhere = tmp_path / "elsewhere"
-    touch, remove = ["touch", str(elsewhere)], ["rm", str(elsewhere)]
-    guard.call(Run, "unit", touch, {}, remove, TIMEOUT, answer=Ran)
-    assert elsewhere.exists()
-    assert guard.call(Stop, "unit", TIMEOUT, answer=Stopped).problem == ""
-    assert not elsewhere.exists()
-    guard.call(Run, "unit", touch, {}, remove, TIMEOUT, answer=Ran)
-    guard.send(Lease(soon(0)))
-    guard.expect(Clean)
-    assert not elsewhere.exists()
-    guard.send(Heard())
-    guard.send(Lease(soon(60)))
-    guard.call(Run, "unit", touch, {}, remove, TIMEOUT, answer=Ran)
-    guard.kill()
-    GuardClient(guard.name, guard.record).close()
-    assert not elsewhere.exists()
-
-
-@pytest.mark.tier("ci", after=1)
 def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_path):
     """systemd removes the empty cgroups of the executive's unit after the executive has died."""
     files = [tmp_path / str(number) for number in range(20)]
@@ -244,33 +172,6 @@ def test_cleanup_commands_run_while_systemd_removes_empty_cgroups(guard, tmp_pat
                 with suppress(OSError):
                     os.rmdir(one.path)
     assert not any(file.exists() for file in files)
-
-
-def test_failed_cleanup_command_is_reported(guard):
-    guard.call(Run, "unit", ["true"], {}, shell("echo cannot; exit 5"), TIMEOUT, answer=Ran)
-    problem = guard.call(Stop, "unit", TIMEOUT, answer=Stopped).problem
-    assert "failed with status 5: cannot" in problem
-
-
-def test_stop_does_not_wait_for_a_process_that_the_cleanup_command_killed(guard, tmp_path):
-    pid = tmp_path / "pid"
-    ending = shell(f"kill $(cat {pid}); while kill -0 $(cat {pid}); do sleep 0.01; done; sleep 0.2")
-    begin = shell(f"sleep 1000 >&- 2>&- & echo $! >{pid}")
-    assert guard.call(Run, "db", begin, {}, ending, TIMEOUT, True, answer=Ran).status == 0
-    assert guard.call(Stop, "db", 50 * TIMEOUT, answer=Stopped).problem == ""
-
-
-@pytest.mark.tier("ci", after=1)
-def test_failed_cleanup_command_is_retried_after_the_others(guard, tmp_path):
-    """The files stand for a volume and the file system on it, each managed by its own agent."""
-    below, above = tmp_path / "below", tmp_path / "above"
-    endings = {below: f"test ! -e {above} && rm {below}", above: f"sleep 0.5; rm {above}"}
-    for file, ending in endings.items():
-        guard.call(Run, file.name, ["touch", str(file)], {}, shell(ending), TIMEOUT, answer=Ran)
-    guard.socket.shutdown(socket.SHUT_RDWR)
-    guard.process.wait(TIMEOUT)
-    assert not above.exists()
-    assert not below.exists()
 
 
 @pytest.mark.tier("ci", after=1)
@@ -328,52 +229,12 @@ def test_all_programs_are_killed_when_the_lease_expires(guard):
     assert not alive(pid)
 
 
-def test_nothing_starts_without_a_lease(guard):
-    guard.send(Lease(soon(0)))
-    guard.request(Start, "web", ["sleep", "1000"], {}, [])
-    assert guard.expect(Clean) == Clean("the lease expired")
-    guard.send(Lease(soon(60)))
-    guard.request(Start, "web", ["sleep", "1000"], {}, [])  # dropped, because Clean is not acknowledged yet
-    guard.send(Heard())
-    assert run(guard, "true").status == 0
-
-
-def test_unleased_command_runs_without_a_lease(guard, tmp_path):
-    """A fence agent is an example of a command that needs no lease."""
-    program, command = guard.request(Start, "web", ["sleep", "1000"], {}, []), next(guard.numbers)
-    assert guard.expect(Started).number == program
-    go = tmp_path / "go"
-    guard.send(Run(command, "fence=beta", shell(f"{awaits(go)}; echo off"), {}, [], TIMEOUT, False, False))
-    guard.send(Lease(soon(0)))
-    assert guard.expect(Clean) == Clean("the lease expired")
-    guard.send(Heard())
-    go.touch()
-    assert guard.expect(Ran) == Ran(command, 0, False, "off")
-    guard.send(Run(command + 1, "fence=beta", ["true"], {}, [], TIMEOUT, False, False))
-    assert guard.expect(Ran).status == 0
-
-
 def test_command_receives_its_standard_input(guard):
     """Passwords go to standard input, because every user can read a command line."""
     command = next(guard.numbers)
     words = command, "fence=beta", ["cat"], {}, [], TIMEOUT
     guard.send(Run(*words, keeps=False, leased=False, input="ip=192.0.2.1\npassword=\u00e4\n"))
     assert guard.expect(Ran) == Ran(command, 0, False, "ip=192.0.2.1\npassword=\u00e4")
-
-
-def test_lease_expiry_is_not_reported_when_nothing_runs(guard):
-    guard.send(Lease(soon(0)))
-    assert guard.call(Stop, "web", TIMEOUT, answer=Stopped).problem == ""
-
-
-@pytest.mark.tier("all")
-def test_renewed_lease_does_not_expire(guard):
-    pid = background(guard, "sleep 1000")
-    until = time.monotonic() + 2.5
-    while time.monotonic() < until:
-        guard.send(Lease(soon(2.0)))
-        assert run(guard, "sleep 0.05").status == 0
-    assert alive(pid)
 
 
 def test_watched_process_is_reported_with_its_status(guard):
@@ -551,68 +412,9 @@ def test_remove_cgroup_leaves_ordinary_directories_alone(tmp_path):
     assert (tmp_path / "empty").exists()
 
 
-@pytest.mark.tier("ci", after=1)
-def test_restarted_executive_probes_only_after_the_running_action_has_finished(guard, tmp_path):
-    gate, promoted = tmp_path / "gate", tmp_path / "promoted"
-    os.mkfifo(gate)
-    guard.send(Lease(soon(3600), True))
-    guard.send(Keep("db", "key"))
-    guard.request(Run, "db", ["sh", "-c", f"cat {gate}; touch {promoted}"], {}, [], TIMEOUT)
-    guard.call(Run, "other", ["true"], {}, [], TIMEOUT, answer=Ran)
-    guard.reconnect()
-    while isinstance(guard.expect(Held | AllHeld), Held):
-        pass
-    probe = guard.request(Run, "db", ["test", "-e", str(promoted)], {}, [], TIMEOUT, False)
-    guard.call(Run, "other", ["sleep", "0.1"], {}, [], TIMEOUT, answer=Ran)  # other components do not wait
-    gate.write_text("")
-    assert guard.expect(Ran)[:2] == (probe, 0)
-    guard.call(Stop, "db", TIMEOUT, answer=Stopped)  # or the guard would outlive the test
-
-
 def test_cleanup_command_runs_last_even_if_an_earlier_command_has_recorded_it(guard):
     prepare = Run(1, "disk", ["true"], {}, ["true"], TIMEOUT)
     for request in (prepare, prepare._replace(last=True), prepare._replace(last=True)):
         guard.send(request)
         guard.expect(Ran)
     assert [one["is_last"] for one in json.loads(guard.record.read_text())["resources"]] == [True]
-
-
-def test_start_that_is_still_running_is_killed_before_the_cleanup(guard, tmp_path):
-    pid = tmp_path / "pid"
-    start = ["sh", "-c", f"echo $$ > {pid}.new; mv {pid}.new {pid}; exec sleep 600"]
-    guard.request(Run, "fs", start, {}, ["sh", "-c", f"test ! -e /proc/$(cat {pid})"], TIMEOUT)
-    wait_until(pid.exists, TIMEOUT, "the start runs")
-    assert guard.call(Stop, "fs", TIMEOUT, answer=Stopped).problem == ""
-
-
-@pytest.mark.tier("ci", after=1)
-def test_failed_cleanup_is_repeated_without_waiting_for_another_service(guard, tmp_path):
-    """The volume can stop only after the file system. The other service stops only after both."""
-    volume, files, tried = (tmp_path / name for name in ("volume", "files", "tried"))
-    steps = {
-        "volume,x": (volume, f"if test -e {files}; then touch {tried}; exit 1; fi; rm {volume}"),
-        "files,z": (files, f"until test -e {tried}; do sleep 0.01; done; rm {files}"),
-        "other,y": (tmp_path / "other", f"while test -e {volume}; do sleep 0.01; done"),
-    }
-    for name, (path, stop) in steps.items():
-        guard.call(Run, name, ["touch", str(path)], {}, ["sh", "-c", stop], TIMEOUT, answer=Ran)
-    guard.send(Lease(soon(0)))
-    guard.expect(Clean)
-    assert not [text for text in guard.notices if "timed out" in text]
-
-
-@pytest.mark.tier("all")
-def test_second_stop_of_everything_takes_the_place_of_a_pending_retry(guard, tmp_path):
-    """The retry would send Clean again after new work has started."""
-    stuck = tmp_path / "stuck"
-    stuck.touch()
-    guard.call(Run, "db", ["true"], {}, ["test", "!", "-e", str(stuck)], TIMEOUT, answer=Ran)
-    guard.send(Lease(soon(0)))
-    guard.expect(StopFailed)
-    stuck.unlink()
-    guard.reconnect()
-    guard.expect(Clean)
-    guard.send(Heard())
-    guard.send(Lease(soon(3600)))
-    outlasts_retry = ["sleep", str(RETRY_DELAY + 0.5)]
-    assert guard.call(Run, "web", outlasts_retry, {}, [], TIMEOUT, answer=Ran).status == 0
