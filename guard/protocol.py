@@ -444,7 +444,8 @@ class Recalled(NamedTuple):
 
 
 class Alive(NamedTuple):
-    """The reply to Lease. The guard also sends it regularly while it stops everything."""
+    """The reply to Lease. The guard also sends it regularly while it stops everything, and never otherwise.
+    """
 
 
 class Notice(NamedTuple):

@@ -18,11 +18,10 @@ from aisexec.config.types.cluster import DLM_AGENT
 from aisexec.config.types.wrappers import without_wrappers
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.host.machine import AGENTS_COMMANDS
+from aisexec.services.base.guard_requests import GuardRequests
 from aisexec.services.base.programs import (
     RELEASE_WITHOUT_HANDOVER,
-    Command,
     GuardLost,
-    Mount,
     ProgramEvent,
     Resumed,
 )
@@ -60,12 +59,6 @@ SHUTDOWN_TIMEOUT: Final = 15.0
 """The seconds that a clean shutdown waits for the guard to stop all processes."""
 
 HANGS: Final = "is not responding"
-NEEDS_NEW_GUARD: Final = (
-    "needs a newer guard than that of release 1.4.0; move the services off this node and restart its daemon"
-)
-
-NOT_EXECUTED: Final = 127
-"""The exit status with which shells report a command that could not be executed."""
 
 READ: Final = 1
 WRITE: Final = 2
@@ -112,11 +105,12 @@ class AdoptedProcess(ProcessHandle):
         return 0
 
 
-class GuardedPrograms:
+class GuardedPrograms(GuardRequests):
     """Implements aisexec.services.base.programs.Programs by sending requests to the guard."""
 
     def __init__(self, state_dir: str, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
         """Re-adopt or start the guard for `state_dir`, which no other executive on this machine uses."""
+        super().__init__()
         self._name = name_of(state_dir)
         self._record = record_of(state_dir)
         self._log = log
@@ -128,14 +122,13 @@ class GuardedPrograms:
         self._watchers: list[Watcher] = []
         self._lease = float("-inf")
         self._slept = _slept(clock)
-        self._closing = self._leaves_running = self._outlives = False
+        self._closing = self._outlives = False
         self._lost_because = ""
         """Why the previous guard was lost."""
         self._logged: set[str] = set()
         """The warnings since a guard was last ready. Each is logged once, however many attempts fail."""
         self._renewed_at = float("-inf")
-        self._release = VERSION
-        self._has_handed_over = self._is_late = False
+        self._is_late = False
         self.handed_over = ""
         """What the previous executive has left with the guard."""
         self._reset()
@@ -143,7 +136,7 @@ class GuardedPrograms:
             self._start()
 
     def _reset(self) -> None:
-        self._ready = self._writing = self._was_heard = False
+        self._ready = self._writing = self._was_heard = self._has_inherited_lease = False
         self._allowed_pause = protocol.AllowPause(0.0)
         self._incoming = b""
         self._unsent = bytearray()
@@ -261,13 +254,6 @@ class GuardedPrograms:
             if not self._writing:
                 self._flush()
 
-    def _begin(self, request: Request, failed: Callable[[str], ProgramEvent]) -> None:
-        try:
-            self._send(request)
-        except ValueError as error:
-            event = failed(f"command and environment are too long: {error}")
-            self._later(0.0, lambda: self._deliver(event))
-
     def _flush(self) -> None:
         try:
             while self._unsent:
@@ -312,6 +298,7 @@ class GuardedPrograms:
         self._unanswered = None
         if isinstance(report, protocol.Alive):
             self._was_heard = True
+            self._on_alive(self._deliver)
             return
         if isinstance(report, protocol.Recalled):  # after an upgrade, or too late for its text to count
             self._release = report.release
@@ -323,7 +310,7 @@ class GuardedPrograms:
             self._resume(report)
             return
         if isinstance(report, protocol.Clean):
-            self._ready = True
+            self._ready, self._has_inherited_lease = True, False
             self._logged.clear()
             self._send(protocol.Heard())
             self._send(protocol.Lease(self._lease, self._outlives))
@@ -337,7 +324,7 @@ class GuardedPrograms:
         if report.version != protocol.VERSION:  # the next guard waits until this one has stopped all
             self._lost("has an incompatible version")
             return
-        self._ready = True
+        self._ready, self._has_inherited_lease = True, self._renewed_at == float("-inf")
         held, self._held = tuple(self._held), []
         pid = self._process.pid
         self._log(LOG_NOTICE, f"Reconnected to the guard (process {pid}), which runs {len(held)} components")
@@ -355,7 +342,7 @@ class GuardedPrograms:
         self._disconnect()
         self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard, whose shims kill the rest
         if self._ready:  # not from here, because a service's own request may have led to this
-            self._later(0.0, lambda: self._deliver(GuardLost()))
+            self._deliver_soon(GuardLost())
         self._later(GONE_POLL if self._ready else RESTART_DELAY, self._replace)
 
     def _warn_once(self, kind: str, text: str) -> None:
@@ -381,95 +368,21 @@ class GuardedPrograms:
         assert self._loop is not None
         self._loop.timer(seconds).start(callback)
 
-    # The methods of Programs, which documents them.
+    def _deliver_soon(self, event: ProgramEvent) -> None:
+        self._later(0.0, lambda: self._deliver(event))
 
-    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        how = timeout, command.keeps, command.leased
-        request = protocol.Run(
-            number, component, *_parts(command), *how, *_identity(command), command.input, command.last
-        )
-        self._begin(request, lambda problem: protocol.Ran(number, NOT_EXECUTED, False, problem))
+    def _warn(self, text: str) -> None:
+        self._log(LOG_WARNING, text)
 
-    def start(self, number: int, component: str, command: Command) -> None:
-        self._send(protocol.StartTimeout(command.start_timeout))
-        request = protocol.Start(number, component, *_parts(command), *_identity(command))
-        self._begin(request, lambda problem: protocol.Started(number, problem))
-
-    def plan_stop(self, plan: protocol.StopPlan) -> None:
-        self._send(plan)
-
-    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        self._send(protocol.Stop(number, component, timeout, asked))
-
-    def watch(self, number: int, component: str, pid: int, depth: int) -> None:
-        self._send(protocol.Watch(number, component, pid, depth))
-
-    def watch_unit(self, number: int, component: str, unit: str) -> None:
-        self._send(protocol.WatchUnit(number, component, unit))
-
-    def watch_link(self, number: int, address: str, device: str) -> None:
-        self._send(protocol.WatchLink(number, address, device))
-
-    def unwatch(self, number: int) -> None:
-        self._send(protocol.Unwatch(number))
-
-    def add_address(
-        self, number: int, component: str, address: str, device: str, *, probes: bool = True
-    ) -> None:
-        if self._may_be_old_guard and "%" in address:
-            problem = f"{address}: the same link-local address on a second device {NEEDS_NEW_GUARD}"
-            self._later(0.0, lambda: self._deliver(protocol.Addressed(number, problem)))
-            return
-        if self._may_be_old_guard and not probes:
-            self._log(LOG_WARNING, f"Probing for {address}, because address_probe = no {NEEDS_NEW_GUARD}")
-            probes = True
-        self._send(protocol.AddAddress(number, component, address, device, probes))
-
-    def remove_address(self, number: int, component: str, address: str) -> None:
-        if self._may_be_old_guard and "%" in address:  # it has not added the address, and cannot parse it
-            self._later(0.0, lambda: self._deliver(protocol.Addressed(number, "")))
-        else:
-            self._send(protocol.RemoveAddress(number, component, address))
-
-    @property
-    def _may_be_old_guard(self) -> bool:
-        return self._release in ("", RELEASE_WITHOUT_HANDOVER)
-
-    def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        self._send(protocol.Mount(number, component, *mount, timeout))
-
-    def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        self._send(protocol.Unmount(number, component, directory, timeout))
-
-    def announce(self) -> None:
-        self._send(protocol.Announce())
-
-    def keep(self, component: str, key: str) -> None:
-        self._send(protocol.Keep(component, key))
-
-    def allow_pause(self, seconds: float, *, is_fenced: bool = False) -> None:
-        if (request := protocol.AllowPause(seconds, is_fenced)) != self._allowed_pause:
-            self._allowed_pause = request
-            self._send(request)
-
-    def leave_running(self) -> None:
-        self._leaves_running = True
-
-    def hand_over(self, text: str) -> None:
-        if self._release == RELEASE_WITHOUT_HANDOVER:
-            return
-        try:
-            self._send(protocol.HandOver(text))
-        except ValueError as error:
-            self._log(LOG_WARNING, f"The next daemon will start as after a crash, because {error}")
-        else:
-            self._has_handed_over = True
-
-    def guard_release(self) -> str:
-        return self._release
+    def _installed(self, argv: Sequence[str]) -> list[str]:
+        if tuple(argv) == (NOTIFIER,):
+            return launch("notifier")
+        if tuple(argv[:1]) == (STOPPER,):
+            return launch("stopper", *argv[1:])
+        return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
-        self._outlives = outlives
+        self._outlives, self._has_inherited_lease = outlives, False
         # Use the previous offset: `until` may date from before a suspend, whose duration must count.
         slept, self._slept = self._slept, _slept(self._clock)
         self._lease = until + slept
@@ -490,24 +403,8 @@ def _slept(clock: Callable[[], float]) -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME) - clock()
 
 
-def _parts(command: Command) -> tuple[list[str], dict[str, str], list[str]]:
-    argv = launch("notifier") if command.argv == (NOTIFIER,) else _installed(command.argv)
-    is_for_stopper = command.ending[:1] == (STOPPER,)
-    ending = launch("stopper", *command.ending[1:]) if is_for_stopper else _installed(command.ending)
-    return argv, dict(command.env), ending
-
-
 def _readable(text: str) -> str:
     """Return a text from the guard with the commands as amf.conf has them."""
     if "aisexec_guard.stopper" in text:
         text = text.replace(" ".join(launch("stopper", "")), "")
     return without_wrappers(text)
-
-
-def _installed(argv: Sequence[str]) -> list[str]:
-    """Replace the name of aisexec's own resource agent by its path in this installation."""
-    return [str(AGENTS_COMMANDS / "aisexec-dlm") if word == DLM_AGENT else word for word in argv]
-
-
-def _identity(command: Command) -> tuple[str, str, dict[str, list[int]]]:
-    return command.user, command.directory, {name: [soft, hard] for name, soft, hard in command.limits}

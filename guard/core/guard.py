@@ -284,8 +284,11 @@ class Guard:
     # The lease.
 
     def _on_lease(self, request: Lease) -> None:
+        self.context.send(Alive())
+        self._renew(request)
+
+    def _renew(self, request: Lease) -> None:
         context = self.context
-        context.send(Alive())
         is_valid = request.until > context.now
         self._handover.is_late &= not is_valid
         if self.mode is Mode.FROZEN and not is_valid:
@@ -329,6 +332,7 @@ class Guard:
             one for one in self._requests.clear() if isinstance(one, Run) and not (one.leased or one.ending)
         ]
         self._stop_all("the lease expired", spares_unleased=True)
+        self._alive_at = self.context.now  # a restarted executive does not know when the lease was to end
         self._requests.queue.extend(unleased)
 
     # Stopping everything.
@@ -478,7 +482,7 @@ class Guard:
         self.release, self._pause = snapshot["release"], AllowPause(*snapshot["pause"])
         self._stops.plans, self._stops.reports_busy = records.plans_from(snapshot), snapshot["reports_busy"]
         requests.keys, requests.numbers = dict(snapshot["keys"]), dict(snapshot["numbers"])
-        self._on_lease(Lease(*snapshot["lease"]))
+        self._renew(Lease(*snapshot["lease"]))
         self._deliver_to(lambda one: True, Upgraded())
         for kind, *members in snapshot["watches"]:
             watch = requests.watches[members[0]] = _WATCHES[kind](*members)

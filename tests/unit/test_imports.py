@@ -186,6 +186,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.turn._environment",
         "aisexec.journal",
         "aisexec.services.base.machine",
+        "aisexec.services.base.guard_requests",
         "aisexec.services.base.programs",
         "aisexec.totem.limits",
         "aisexec.totem.types",

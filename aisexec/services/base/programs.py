@@ -90,7 +90,10 @@ class Resumed(NamedTuple):
 
 
 class GuardLost(NamedTuple):
-    """The guard has died or hangs. Nothing is known of the components until its successor sends `Clean`."""
+    """Nothing is known of the components until `Clean`.
+
+    The guard has died or hangs, or the lease that an earlier daemon gave it has expired.
+    """
 
 
 ProgramEvent = (

@@ -1,9 +1,12 @@
 """Tests orders of events in which the guard's core has once gone wrong, on the fake kernel."""
 
+import pytest
+
 from aisexec_guard.protocol import (
     KILL_UNIT,
     AddAddress,
     Addressed,
+    Alive,
     AllHeld,
     Clean,
     Ended,
@@ -18,7 +21,9 @@ from aisexec_guard.protocol import (
     Started,
     StopPlan,
     Unmount,
+    Upgrade,
 )
+from aisexec_tools.sim.guard.driver import GUARD_PROGRAM
 from tests.unit.guard.virtual import VirtualGuardClient
 
 ADDRESS = "192.0.2.1/24"
@@ -75,3 +80,32 @@ def test_steps_that_are_not_kept_stop_in_order_when_the_executive_exits():
     client.expect(AllHeld)
     assert client.wait(lambda: not client.kernel.mounts.is_mounted("/srv"), 4)
     assert list(client.kernel.holdings) == ["kept"]
+
+
+@pytest.mark.parametrize("source", ["/dev/sdb", "nas:/srv"])
+@pytest.mark.parametrize("is_same", [True, False])
+def test_repeated_request_adopts_a_redone_mount_only_of_the_same_source(source, is_same):
+    client = VirtualGuardClient()
+    mounts = client.kernel.mounts
+    client.call(Mount, "files", source, "/srv", "", "", 5.0, answer=Mounted)
+    mounts.unmount(mounts.at("/srv"))
+    client.expect(Ended)
+    mounts.mount(source if is_same else f"{source}2", "/srv", "files" if is_same else "")
+    assert (
+        bool(client.call(Mount, "files", source, "/srv", "", "", 5.0, answer=Mounted).problem) is not is_same
+    )
+    assert not client.call(Unmount, "files", "/srv", 1.0, answer=Mounted).problem
+    assert mounts.is_mounted("/srv") is not is_same
+
+
+def test_restarted_executive_hears_alive_only_when_the_inherited_lease_expires():
+    """The executive learns in no other way that its services are being stopped."""
+    client = VirtualGuardClient()
+    until = client.soon(5)
+    client.send(Lease(until, True))
+    client.call(Run, "db", ["agent", "db", "start"], {}, ["agent", "db", "stop", "8"], 1.0, answer=Ran)
+    client.send(Keep("db", "key"))
+    client.reconnect()
+    client.send(Upgrade([GUARD_PROGRAM, "new"], "1.6.1", "new"))
+    assert client.wait(lambda: Alive in map(type, client.reports))
+    assert (client.now, client.driver.upgrades) == (pytest.approx(until), 1)
