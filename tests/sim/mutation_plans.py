@@ -411,10 +411,10 @@ AMF_MAINTENANCE = (
 )
 """A program dies on which another one depends, while its node is in maintenance."""
 
-AMF_DISK_IN_USE = (
-    AMF_ROLES
+AMF_UNMOUNT_FAILS = (
+    AMF_ROLES.replace("heal 9", "heal 14")
     + """
-6 amf.busy 1 11 one 2
+6 amf.effect 1 11 one fail unmount 7
 6.1 amf.order 1 11 si_swap safSi=one,safApp=one
 """
 )
@@ -668,9 +668,9 @@ SHOWS: dict[str, Plan] = {
     "amf-told-again": parse(AMF_DIES_AT_MOVE),
     "amf-failed-step-alone": parse(AMF_STEP_DIES),
     "amf-no-rest": parse(AMF_MAINTENANCE),
-    "amf-mount-forgotten": parse(AMF_DISK_IN_USE),
     "amf-disk-after-lease": parse(AMF_DISK_STAYS_MOUNTED),
     "amf-disk-stays-free": parse(AMF_DISK_AFTER_RETURN),
+    "amf-mount-forgotten": parse(AMF_UNMOUNT_FAILS),
     "amf-after-ignored": parse(AMF_ROLES),
     "kv-reader-forgotten": parse(KV_SLOW_READER),
     "kv-reader-cut-off": parse(KV_SLOW_READER),
@@ -706,5 +706,5 @@ def plans(name: str) -> Iterator[Plan]:
 
 def property_of(check: Checker) -> str:
     """Return the name of the property that a checker verifies."""
-    name: str = sys.modules[check.__module__].PROPERTY
+    name: str = getattr(check, "rule", "") or sys.modules[check.__module__].PROPERTY
     return name

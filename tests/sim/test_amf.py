@@ -352,4 +352,4 @@ def test_history_shows_why_the_guard_stopped_a_service(cluster):
     cluster.node("alpha").guard.kill_guard()
     assert cluster.runs("web", "beta", within=2.0)
     (text,) = [row.note for row in cluster.rows(AmfRequest.HISTORY) if row.note.startswith("no longer")]
-    assert text == "no longer active: stopped by the guard: its guard was killed"
+    assert text == "no longer active: stopped by the guard: the guard has died"

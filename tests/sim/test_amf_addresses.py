@@ -2,7 +2,6 @@
 
 import pytest
 
-from aisexec_guard.protocol import UNKNOWN_STATUS
 from tests.harness.failover import Failover
 
 WEB = """
@@ -36,10 +35,9 @@ def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
 
 def test_address_conflict_restarts_the_service():
     cluster = started()
-    alpha = cluster.node("alpha")
-    (name,) = (name for name in alpha.guard._held if "address" in name)
-    runner = next(iter(cluster.engine().local.runners.values()))
-    number = runner.unit.env.exit_requests[name]
-    alpha.guard._died(name, number, UNKNOWN_STATUS)
+    network = cluster.node("alpha").guard.kernel.network
+    ((_, address),) = network.addresses
+    network.conflict(address, is_lost=True)
+    assert cluster.wait(lambda: not network.addresses, 1)
     assert cluster.runs("web", "alpha")
     assert cluster.wait(lambda: cluster.running("web", "address") == ["alpha"], 5)

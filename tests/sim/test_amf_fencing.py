@@ -272,6 +272,7 @@ def test_move_from_a_lost_node_is_refused_with_advice():
 def test_node_whose_guard_was_killed_ignores_its_old_assignments():
     cluster = three({})
     since = cluster.now
+    cluster.pass_time(0.1)
     cluster.node("alpha").guard.kill_guard()
     cluster.pass_time(5)
     assert [one.event for one in events(cluster, since)] == ["ended", "runs"]

@@ -34,8 +34,8 @@ service web {
 GATEWAY = CHECKED.replace("OPTION", "")
 
 
-def health(cluster, name):
-    return cluster.node(name).guard.health
+def software(cluster, name):
+    return cluster.node(name).guard.software
 
 
 def starts(cluster, component="program"):
@@ -53,14 +53,14 @@ def started(text):
 
 def test_address_moves_to_a_node_with_a_carrier_and_stays_there():
     cluster = started(WEB)
-    health(cluster, "beta").set_carrier("eth1", is_up=False)
+    software(cluster, "beta").kernel.set_carrier("eth1", is_up=False)
     cluster.pass_time(1)
     assert cluster.order(Operation.SI_SWAP, "web", "beta") == "eth1 has no carrier"
     assert [row.note for row in cluster.what_if("alpha")] == ["gamma"]
-    health(cluster, "alpha").set_carrier("eth1", is_up=False)
+    software(cluster, "alpha").kernel.set_carrier("eth1", is_up=False)
     assert cluster.runs("web", "gamma", within=1)
     assert "alpha (first choice): eth1 has no carrier" in cluster.why("web")
-    health(cluster, "alpha").set_carrier("eth1", is_up=True)
+    software(cluster, "alpha").kernel.set_carrier("eth1", is_up=True)
     cluster.pass_time(5)
     assert starts(cluster) == ["alpha", "gamma"]
 
@@ -68,11 +68,11 @@ def test_address_moves_to_a_node_with_a_carrier_and_stays_there():
 def test_short_or_shared_loss_of_carrier_moves_nothing():
     cluster = started(WEB)
     for is_up in (False, True):
-        health(cluster, "alpha").set_carrier("eth1", is_up=is_up)
+        software(cluster, "alpha").kernel.set_carrier("eth1", is_up=is_up)
         cluster.pass_time(0.3)
     for is_up, names in ((False, NAMES[:3]), (True, NAMES[2::-1])):
         for name in names:
-            health(cluster, name).set_carrier("eth1", is_up=is_up)
+            software(cluster, name).kernel.set_carrier("eth1", is_up=is_up)
             cluster.pass_time(0.2)
         cluster.pass_time(3)
     assert starts(cluster) == ["alpha"]
@@ -80,7 +80,7 @@ def test_short_or_shared_loss_of_carrier_moves_nothing():
 
 def test_dead_link_is_remembered_across_a_merge_and_a_daemon_restart():
     cluster = started(WEB)
-    health(cluster, "beta").set_carrier("eth1", is_up=False)
+    software(cluster, "beta").kernel.set_carrier("eth1", is_up=False)
     cluster.node("beta").guard.restart("kill")
     cluster.pass_time(5)
     cluster.node("gamma").guard.restart("kill")
@@ -93,7 +93,7 @@ def test_dead_link_is_remembered_across_a_merge_and_a_daemon_restart():
 @pytest.mark.tier("test")
 def test_failed_node_check_moves_the_service_after_fall_without_a_restart():
     cluster = started(GATEWAY)
-    health(cluster, "alpha").failing.add("gateway")
+    software(cluster, "alpha").failing_checks.add("gateway")
     cluster.pass_time(1.9)
     assert starts(cluster) == ["alpha"]
     assert cluster.runs("web", "beta", within=1.5)
@@ -107,7 +107,7 @@ def test_check_that_fails_and_recovers_everywhere_moves_nothing(lag):
     cluster = started(GATEWAY)
     for names in (NAMES[:3], NAMES[2::-1]):
         for name in names:
-            health(cluster, name).failing ^= {"gateway"}
+            software(cluster, name).failing_checks ^= {"gateway"}
             cluster.pass_time(lag / 2)
         cluster.pass_time(6)
         assert any("no other node is fitter" in line for line in cluster.why("web")) is (names[0] == "alpha")
@@ -117,7 +117,7 @@ def test_check_that_fails_and_recovers_everywhere_moves_nothing(lag):
 def test_service_starts_where_the_failing_checks_weigh_least():
     cluster = Failover(GATEWAY)
     for name, check in (("alpha", "disk"), ("beta", "disk"), ("gamma", "gateway")):
-        health(cluster, name).failing.add(check)
+        software(cluster, name).failing_checks.add(check)
     assert cluster.start().runs("web", "gamma")
     assert starts(cluster) == ["gamma"]
 
@@ -125,10 +125,10 @@ def test_service_starts_where_the_failing_checks_weigh_least():
 def test_if_all_fail_stop_leaves_the_service_stopped_until_a_node_recovers():
     cluster = started(CHECKED.replace("OPTION", "if_all_fail = stop"))
     for name in NAMES[:3]:
-        health(cluster, name).failing.add("gateway")
+        software(cluster, name).failing_checks.add("gateway")
     cluster.pass_time(5)
     assert cluster.running("web") == []
-    health(cluster, "gamma").failing.clear()
+    software(cluster, "gamma").failing_checks.clear()
     assert cluster.runs("web", "gamma", within=3)
 
 
@@ -136,7 +136,7 @@ def test_check_of_a_follower_moves_the_service_that_it_runs_with():
     cluster = started(
         GATEWAY.replace("node_checks", "with = db\n node_checks") + "service db { run = /bin/db }"
     )
-    health(cluster, "alpha").failing.add("disk")
+    software(cluster, "alpha").failing_checks.add("disk")
     assert cluster.runs("db", "beta", within=5)
     assert cluster.runs("web", "beta", within=1)
 
@@ -144,9 +144,9 @@ def test_check_of_a_follower_moves_the_service_that_it_runs_with():
 def test_copy_on_every_node_stops_only_on_the_unfit_one():
     cluster = Failover(GATEWAY.replace("node_checks", "copies = all\n node_checks")).start()
     assert cluster.runs("web", *NAMES[:3])
-    health(cluster, "beta").failing.add("disk")
+    software(cluster, "beta").failing_checks.add("disk")
     assert cluster.runs("web", "alpha", "gamma", within=3)
-    health(cluster, "beta").failing.clear()
+    software(cluster, "beta").failing_checks.clear()
     assert cluster.runs("web", *NAMES[:3], within=3)
     assert len(starts(cluster)) == 4
 
@@ -155,7 +155,7 @@ def test_nothing_moves_to_or_from_a_node_in_maintenance():
     cluster = started(WEB)
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
-    health(cluster, "alpha").set_carrier("eth1", is_up=False)
+    software(cluster, "alpha").kernel.set_carrier("eth1", is_up=False)
     cluster.pass_time(3)
     assert cluster.running("web") == ["alpha"]
     assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
@@ -199,14 +199,14 @@ def test_step_has_started_only_after_rise_passes():
 
 def test_node_without_the_unit_is_no_target_until_it_is_installed():
     cluster = Failover("service web {\n unit = nginx.service\n nodes = alpha beta\n}")
-    health(cluster, "alpha").missing_units.add("nginx.service")
+    software(cluster, "alpha").kernel.systemd.missing.add("nginx.service")
     cluster.start()
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["beta"], 20)
     assert "alpha (first choice): nginx.service is not installed" in cluster.why("web")
     cluster.node("beta").leave()
     cluster.pass_time(5)
     assert cluster.running("web", "unit") == []
-    health(cluster, "alpha").missing_units.clear()
+    software(cluster, "alpha").kernel.systemd.missing.clear()
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["alpha"], 11)
 
 
@@ -219,7 +219,7 @@ def test_attempt_to_start_a_missing_unit_does_not_make_the_node_fit(delay, monke
 
     monkeypatch.setattr(MissingUnits, "query", late)
     cluster = Failover("service web {\n unit = nginx.service\n nodes = alpha beta\n}")
-    health(cluster, "alpha").missing_units.add("nginx.service")
+    software(cluster, "alpha").kernel.systemd.missing.add("nginx.service")
     cluster.start()
     assert cluster.wait(lambda: cluster.running("web", "unit") == ["beta"], 20)
     cluster.pass_time(1)

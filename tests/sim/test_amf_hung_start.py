@@ -6,29 +6,24 @@ import signal
 
 import pytest
 
-from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Ran, Started, describe_failure
+from aisexec.services.base.programs import HUNG_BEFORE_EXEC, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.ocf import describe_result
 from aisexec.services.fencing.fence_topology import Device
 from aisexec.services.fencing.tasks import problem_of
-from aisexec_tools.sim.cluster.programs import SimulatedPrograms
 from tests.harness.failover import Failover
 
 
 @pytest.mark.tier("ci")
-def test_program_gets_its_start_timeout_and_moves_if_it_hangs_before_exec(monkeypatch):
-    start, timeouts = SimulatedPrograms.start, []
-
-    def hang_on_alpha(self, number, component, command):
-        timeouts.append(command.start_timeout)
-        if "safSu=alpha" in component:
-            self._soon(lambda: self._emit(Started(number, HUNG_BEFORE_EXEC)))
-        else:
-            start(self, number, component, command)
-
-    monkeypatch.setattr(SimulatedPrograms, "start", hang_on_alpha)
-    cluster = Failover("service web {\n run = /bin/web\n start = 7s\n}\n").start()
-    assert cluster.runs("web", "beta")
-    assert set(timeouts) == {7.0}
+def test_program_gets_its_start_timeout_and_moves_if_it_hangs_before_exec():
+    cluster = Failover("service web {\n run = /bin/web\n start = 2s\n}\n")
+    kernel = cluster.node("alpha").guard.kernel
+    kernel.inject("hang exec", "web", 1000)
+    cluster.start()
+    assert cluster.wait(lambda: kernel.processes, 10)
+    (hung,) = kernel.processes
+    assert not cluster.wait(lambda: not hung.is_alive, 1.5)
+    assert cluster.wait(lambda: not hung.is_alive, 1)
+    assert cluster.wait(lambda: cluster.running("web") == ["beta"], 30)
 
 
 def test_only_a_hang_before_exec_is_added_to_a_timeout():

@@ -229,8 +229,8 @@ def test_failback_waits_for_the_link_even_across_a_merge_and_a_reload(delay):
     web = f"address = 192.0.2.10/24 eth1;failback = {delay}"
     cluster = Failover(conf(web=web)).start()
     assert cluster.runs("web", "alpha")
-    health = cluster.node("alpha").guard.health
-    health.set_carrier("eth1", is_up=False)
+    kernel = cluster.node("alpha").guard.kernel
+    kernel.set_carrier("eth1", is_up=False)
     assert cluster.runs("web", "beta")
     for name in ("gamma", "alpha"):
         cluster.node(name).guard.restart("kill")
@@ -239,7 +239,7 @@ def test_failback_waits_for_the_link_even_across_a_merge_and_a_reload(delay):
     cluster.pass_time(3)
     assert changes(cluster, "web")[-1] == "beta+web"
     assert changes(cluster, "web").count("beta-web") == 0
-    health.set_carrier("eth1", is_up=True)
+    kernel.set_carrier("eth1", is_up=True)
     assert cluster.runs("web", "alpha")
 
 

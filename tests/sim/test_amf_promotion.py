@@ -279,12 +279,12 @@ def test_guard_knows_of_a_promotion_before_the_agent_runs(cluster, monkeypatch):
     keys = []
     for node in cluster.nodes.values():
 
-        def run(number, name, command, timeout, guard=node.guard, run=node.guard.run):
-            if command.argv[-1] == "promote":
-                keys.append(guard._kept[name].key)
-            run(number, name, command, timeout)
+        def act(name, action, env, guard=node.guard, act=node.guard.software.agents.act):
+            if action == "promote":
+                keys.append(guard.driver.core._requests.keys[name])
+            return act(name, action, env)
 
-        monkeypatch.setattr(node.guard, "run", run)
+        monkeypatch.setattr(node.guard.software.agents, "act", act)
     assert cluster.order(Operation.LOCK, promoted(cluster)[0]) == "OK"
     assert cluster.wait(lambda: keys, 20)
     assert keys[0].endswith("+")

@@ -8,13 +8,14 @@ import pytest
 
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text
-from aisexec.services.base.programs import Clean
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster import sync
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.readoption import Readoption
 from aisexec.services.failover.amf.cluster.supervisor import Supervisor
 from aisexec.services.failover.amf.names import find_entity
+from aisexec_guard.core.events import Tick
+from aisexec_guard.protocol import Lease
 from aisexec_ipc.layouts.amf import HaState, Operation
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
@@ -328,9 +329,7 @@ def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatc
     restart(cluster, "kill", "alpha", "beta")
     assert cluster.wait(lambda: claims, 10.0)
     for name in ("alpha", "beta"):
-        node = cluster.node(name)
-        node.guard._end_all()
-        node.program_event(Clean("the lease is over"), node.incarnation)
+        cluster.node(name).guard.driver.handle([Lease(0.0), Tick()])
     assert cluster.running("db") == cluster.running("web") == []
     assert cluster.wait(lambda: len(cluster.running("web")) == len(cluster.running("db")) == 1, 10.0)
 

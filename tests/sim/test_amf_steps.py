@@ -115,7 +115,7 @@ def test_busy_file_system_blocks_the_move_and_why_names_its_user():
     cluster.pass_time(15)
     assert cluster.running("db", "mount") == ["alpha"]
     assert cluster.running("db") == []
-    assert any("mount cannot be stopped: /srv is used by bash" in line for line in cluster.why("db"))
+    assert any("mount is still busy: /srv is used by bash" in line for line in cluster.why("db"))
     assert cluster.runs("db", "beta")
     assert cluster.running("db", "mount") == ["beta"]
 
@@ -246,7 +246,7 @@ def test_shutdown_stops_dependents_before_their_dependencies():
     assert cluster.runs("app", "alpha")
     cluster.pass_time(0.5)
     log = EventLog(cluster)
-    cluster.node("alpha").end("leave")
+    cluster.node("alpha").leave()
     assert cluster.runs("app", "beta")
     ended = [service for name, service in log.with_services() if name.startswith("alpha-")]
     assert ended == ["shop", "app", "db"]

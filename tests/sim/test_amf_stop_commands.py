@@ -26,7 +26,7 @@ service plain {
 
 
 def containers(cluster):
-    return [name for name in NAMES[: cluster.count] if cluster.node(name).guard.containers]
+    return [name for name in NAMES[: cluster.count] if cluster.node(name).guard.kernel.workloads]
 
 
 def started(keys=()):
@@ -66,7 +66,7 @@ def test_node_that_returns_stops_a_container_that_it_should_not_run():
     gamma = cluster.node("gamma")
     gamma.leave()
     cluster.settle([1, 2])
-    gamma.guard.containers.add("safComp=program,safSu=gamma,safSg=web,safApp=web")
+    gamma.guard.kernel.start_workload("safComp=program,safSu=gamma,safSg=web,safApp=web", "")
     gamma.start()
     cluster.settle([1, 2, 3])
     assert cluster.wait(lambda: containers(cluster) == ["alpha"], 5)
@@ -76,7 +76,7 @@ def test_member_whose_stop_command_fails_is_fenced():
     cluster = started(FENCE)
     cluster.node("alpha").guard.inject("stuck", "web", 1000)
     assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
-    assert cluster.runs("web", "beta")
+    assert cluster.runs("web", "beta", within=40)
     assert cluster.fence_devices.switched == [("alpha", "off")]
 
 

@@ -171,9 +171,9 @@ UNITS = services(
 def with_nfs(*, missing_on=()):
     cluster = Failover(UNITS)
     for node in cluster.nodes.values():
-        node.guard.health.oneshot_units.add("nfs-server")
+        node.guard.kernel.systemd.unit("nfs-server").has_processes = False
     for name in missing_on:
-        cluster.node(name).guard.health.missing_units |= {"nfs-server", "nginx"}
+        cluster.node(name).guard.kernel.systemd.missing |= {"nfs-server", "nginx"}
     cluster.start().pass_time(2)
     return cluster
 
@@ -197,7 +197,7 @@ def test_only_the_unit_without_processes_is_awaited_even_by_a_node_that_lacks_it
 def test_unit_that_is_installed_after_the_daemon_has_started_is_awaited():
     cluster = with_nfs(missing_on=("alpha", "beta", "gamma"))
     for name in ("beta", "gamma"):
-        cluster.node(name).guard.health.missing_units.clear()
+        cluster.node(name).guard.kernel.systemd.missing.clear()
     for service in ("nfs", "web"):
         assert cluster.wait(lambda service=service: cluster.running(service, "unit") == ["beta"], 60)
     cluster.pass_time(1)

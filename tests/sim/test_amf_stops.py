@@ -256,9 +256,11 @@ service shop {
 @pytest.mark.tier("all")
 @pytest.mark.parametrize(("is_stuck", "duration"), [(False, 180), (True, PROGRAMS_END_TIMEOUT)])
 def test_shutdown_waits_for_stop_timeouts_but_not_for_a_failed_stop(monkeypatch, is_stuck, duration):
-    cluster = Failover(SLOW_SERVICES, 1)
+    """The stop of an agent can fail at once, whereas that of a process fails only after its timeout."""
+    cluster = Failover(SLOW_SERVICES.replace("run = /usr/bin/shop", "agent = ocf:sim:Shop"), 1)
     cluster.start()
-    assert cluster.runs("shop", "alpha")
+    assert cluster.wait(lambda: cluster.running("shop", "Shop"), 20)
+    cluster.pass_time(1)
     alpha, began = cluster.node("alpha"), cluster.now
     alpha.programs_end_timeout = None
     if is_stuck:
@@ -328,7 +330,7 @@ def test_step_that_moves_into_a_new_service_stops_before_it_starts_there(is_cut_
     new = old.replace(" run = /bin/cache\n", "") + "service cache {\n nodes = alpha\n run = /bin/cache\n}\n"
     cluster = Failover(old).start()
     cluster.pass_time(2)
-    assert cluster.node("beta").guard.any
+    assert cluster.node("beta").guard.kernel.holdings
     cluster.node("beta").guard.inject("stuck", "web", 8)
     cluster.reload(new)
     if is_cut_off:

@@ -22,18 +22,17 @@ service db {
 def test_stray_is_stopped_before_the_service_starts(name):
     """This applies to the preferred node too, where the stray may be running without its file system."""
     cluster = Failover(DB)
-    copies = cluster.node(name).guard.by_systemd
-    copies["db.service"] = True
+    stray = cluster.node(name).guard.kernel.systemd.start_at_boot("db.service").main
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "unit"), 10.0)
-    assert not copies
+    assert not stray.is_alive
     assert cluster.running("db", "unit") == ["alpha"]
 
 
 def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
     cluster = Failover(DB)
     beta = cluster.node("beta").guard
-    beta.by_systemd["db.service"] = False
+    beta.kernel.systemd.start_at_boot("db.service", can_stop=False)
     cluster.start()
     cluster.pass_time(30)
     assert cluster.running("db", "unit") == ["beta"]
@@ -42,15 +41,14 @@ def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
 @pytest.mark.tier("test")
 def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
     cluster = Failover(DB)
-    copies = {name: cluster.node(name).guard.by_systemd for name in ("beta", "gamma")}
-    for each in copies.values():
-        each["db.service"] = False
+    systemds = {name: cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")}
+    copies = {name: one.start_at_boot("db.service", can_stop=False) for name, one in systemds.items()}
     cluster.start()
     cluster.pass_time(30)
     assert cluster.running("db", "unit") == []
     (other,) = (line.split()[0] for line in cluster.why("db") if "becoming quiesced" in line)
-    copies[other]["db.service"] = True
-    assert cluster.wait(lambda: not copies[other], 10.0)
+    copies[other].can_stop = True
+    assert cluster.wait(lambda: copies[other].state == "inactive", 10.0)
     cluster.pass_time(5)
     assert cluster.running("db", "unit") == list(copies.keys() - {other})
 
@@ -58,7 +56,7 @@ def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
 def test_stuck_stray_does_not_let_one_of_two_nodes_start_the_rest_of_the_service():
     """The absent peer may be running the whole service."""
     cluster = Failover(DB.replace("unit =", "address = 192.0.2.10/24\n    unit ="), 2, quorum=TWO)
-    cluster.node("beta").guard.by_systemd["db.service"] = False
+    cluster.node("beta").guard.kernel.systemd.start_at_boot("db.service", can_stop=False)
     cluster.node("beta").start()
     cluster.pass_time(60)
     assert cluster.running("db", "address") == []
@@ -91,14 +89,14 @@ def test_stuck_stray_is_remembered_across_a_daemon_restart():
     cluster.node("beta").leave()
     cluster.pass_time(3)
     beta = cluster.node("beta").guard
-    beta.by_systemd["db.service"] = False
+    beta.kernel.systemd.start_at_boot("db.service", can_stop=False)
     cluster.node("beta").start()
     assert cluster.runs("web", "alpha", "beta", "gamma")
     beta.restart("upgrade")
     cluster.pass_time(10)
     assert cluster.order(Operation.UNLOCK, "db") == "OK"
     assert not cluster.wait(lambda: "alpha" in cluster.running("db", "unit"), 10)
-    beta.by_systemd["db.service"] = True
+    beta.kernel.systemd.unit("db.service").can_stop = True
     assert cluster.wait(lambda: cluster.running("db", "unit"), 20)
 
 
@@ -108,7 +106,7 @@ def test_guard_learns_how_to_stop_a_running_resource_before_its_preparation(monk
     assert cluster.wait(lambda: cluster.running("db", "Database"), 10)
     guard, commands = cluster.node("beta").guard, []
     monkeypatch.setattr(guard, "run", lambda *ask, run=guard.run: (commands.append(ask[2]), run(*ask)))
-    monkeypatch.setattr(guard, "runs", lambda component: True)
+    guard.kernel.start_workload("safComp=Database,safSu=beta,safSg=db,safApp=db", "")
     assert cluster.order(Operation.LOCK, "alpha") == "OK"
     assert cluster.wait(lambda: any("/bin/prepare" in " ".join(one.argv) for one in commands), 10)
     before = next(place for place, one in enumerate(commands) if "/bin/prepare" in " ".join(one.argv))
@@ -118,9 +116,9 @@ def test_guard_learns_how_to_stop_a_running_resource_before_its_preparation(monk
 def test_unit_with_a_stuck_stray_does_not_fail_over_when_an_earlier_step_fails():
     cluster = Failover(DB.replace("unit =", "run = /bin/first\n    prepare = /bin/prepare\n    unit ="))
     alpha, beta = cluster.node("alpha").guard, cluster.node("beta").guard
-    beta.by_systemd["db.service"] = False
+    beta.kernel.systemd.start_at_boot("db.service", can_stop=False)
     beta.inject("ill", "db", 1000)
     cluster.start()
-    assert not cluster.wait(lambda: alpha.any, 30)
-    beta.by_systemd["db.service"] = True
-    assert cluster.wait(lambda: alpha.any, 30)
+    assert not cluster.wait(lambda: alpha.kernel.holdings, 30)
+    beta.kernel.systemd.unit("db.service").can_stop = True
+    assert cluster.wait(lambda: alpha.kernel.holdings, 30)

@@ -58,7 +58,7 @@ def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
     cluster.node("beta").guard.inject("stuck", "db", 30)
     cluster.reload(DB.replace("bin", "sbin"), "alpha")
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
-    assert cluster.running("db") == ["alpha"]
+    assert cluster.runs("db", "alpha", within=20.0)
 
 
 def test_renamed_service_starts_after_the_old_one_has_stopped():

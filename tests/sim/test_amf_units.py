@@ -52,7 +52,7 @@ def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand
     programs.kill("web")
     cluster.pass_time(20)
     if by_hand:
-        programs.start_by_hand(COMPONENT)
+        programs.kernel.systemd.start("nginx.service", COMPONENT)
     assert events(cluster) == ["ended", "runs"][: 1 + by_hand]
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
     cluster.pass_time(20)

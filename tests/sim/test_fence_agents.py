@@ -159,7 +159,7 @@ def with_port(monkeypatch, answer=AUTOMATIC, **keys):
 
 def set_metadata(cluster, answer):
     for node in cluster.nodes.values():
-        node.guard.health.fence_metadata[PORT] = answer
+        node.guard.software.fence_metadata[PORT] = answer
 
 
 @pytest.mark.tier("test")

@@ -17,7 +17,7 @@ from aisexec.services.fencing.messages import FENCE_HISTORY_MAX, Action, Failure
 from aisexec_ipc.health import Health, NodeState
 from aisexec_ipc.layouts.amf import AmfRequest, Entity, Operation
 from aisexec_tools.sim.cluster import fence_devices
-from aisexec_tools.sim.cluster.fence_devices import HANGS
+from aisexec_tools.sim.cluster.fence_devices import FENCE_COMPONENTS, HANGS
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_alerts import sent, started
 from tests.sim.test_amf_fencing import AGENT, FENCE, TWO, WEB, events, three, two
@@ -62,7 +62,8 @@ def watch_commands(cluster):
 
 def commands(cluster):
     """Return the components of the fence commands that are running on any node."""
-    return [name for one in cluster.nodes.values() for name in one.guard._fence_commands.values()]
+    names = (one.component for node in cluster.nodes.values() for one in node.guard.kernel.processes)
+    return [name for name in names if name.startswith(FENCE_COMPONENTS)]
 
 
 def is_testing(cluster):

@@ -72,7 +72,7 @@ def test_healthy_cluster_looks_the_same_from_every_node(status):
 def test_unreachable_virtual_ip_is_a_failure(status):
     cluster = started()
     for name in NAMES[:3]:
-        cluster.node(name).guard.health.set_carrier("eth1", is_up=False)
+        cluster.node(name).guard.kernel.set_carrier("eth1", is_up=False)
     cluster.pass_time(3)
     assert cluster.running("web") == ["alpha"]
     assert service(cluster, "gamma").reason == "Its virtual IP on alpha is unreachable: eth1 has no carrier."
@@ -128,7 +128,7 @@ def test_service_that_runs_twice_is_a_failure(status):
     assert cluster.wait(lambda: cluster.engine().table.actives(0), 20.0)
     cluster.node("beta").power_off()
     cluster.settle([1, 3])
-    cluster.node("beta").guard.by_systemd["vm.service"] = False
+    cluster.node("beta").guard.kernel.systemd.start_at_boot("vm.service", can_stop=False)
     cluster.node("beta").start()
     cluster.settle([1, 2, 3])
     cluster.pass_time(5)
@@ -338,7 +338,7 @@ def test_service_that_waits_for_its_dependency_is_not_shown_as_running(status):
 
 def test_service_is_unknown_until_a_new_guard_has_reported(status, monkeypatch):
     cluster = started(WEB, 2, quorum=TWO)
-    monkeypatch.setattr(programs, "ENDING", 2.0)
+    monkeypatch.setattr(programs, "START_TIME", 2.0)
     cluster.node("alpha").guard.kill_guard()
     cluster.pass_time(1)
     for name in ("alpha", "beta"):
@@ -354,7 +354,7 @@ def test_node_without_quorum_says_of_its_own_service_only_what_the_guard_reports
     cluster = started(WEB, 2, quorum=TWO)
     cluster.node("beta").power_off()
     cluster.settle([1])
-    monkeypatch.setattr(programs, "ENDING", 3.0)
+    monkeypatch.setattr(programs, "START_TIME", 3.0)
     cluster.node("alpha").guard.restart("kill")
     cluster.pass_time(2.5)
     assert "The service may be running here" in service(cluster).reason

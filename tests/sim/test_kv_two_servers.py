@@ -10,7 +10,7 @@ from aisexec.services.data.kv.engine import KeyValue
 from aisexec_ipc import kv
 from aisexec_ipc.kv_codec import Assembler, pack_call
 from aisexec_tools.sim.cluster.clients import PROGRAMS
-from aisexec_tools.sim.rehearsal import guard
+from aisexec_tools.sim.rehearsal import software
 from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.fixture import RehearsedCluster
 from aisexec_tools.sim.rehearsal.model import _each, read
@@ -125,7 +125,7 @@ def test_lower_id_wins_without_a_leader(rest, key, value):
 
 
 def test_leader_does_not_wait_for_fence_delay(monkeypatch):
-    monkeypatch.setattr(guard, "FENCE_TIME", FENCE_TIME)
+    monkeypatch.setattr(software, "FENCE_TIME", FENCE_TIME)
     cluster = Servers()
     cluster.write(2, LEADER, b"beta")
     cluster.pause(1)
@@ -144,7 +144,7 @@ SETUPS = {
 @pytest.mark.parametrize(("token", "lost"), [(1000, 1), variant(1000, 2), variant(3000, 1), variant(3000, 2)])
 @pytest.mark.parametrize("setup", SETUPS)
 def test_pause_is_as_long_as_predicted(setup, token, lost, monkeypatch):
-    monkeypatch.setattr(guard, "FENCE_TIME", FENCE_TIME)
+    monkeypatch.setattr(software, "FENCE_TIME", FENCE_TIME)
     cluster = Servers(*SETUPS[setup], token=token)
     cluster.write(lost, LEADER, NAMES[lost - 1].encode())
     cluster.pause(lost)
@@ -177,7 +177,7 @@ def keys_in(answers):
 
 @pytest.mark.parametrize("setup", SETUPS)
 def test_watch_outlasts_the_loss_of_a_node(setup, monkeypatch):
-    monkeypatch.setattr(guard, "FENCE_TIME", 40.0)
+    monkeypatch.setattr(software, "FENCE_TIME", 40.0)
     cluster = Servers(*SETUPS[setup], token=3000)
     answers = watch(cluster, 2)
     cluster.pause(1)

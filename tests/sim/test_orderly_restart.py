@@ -58,7 +58,7 @@ def interruptions(cluster, during, seconds=12.0):
 
 def test_survivor_serves_as_before_its_restart():
     cluster = survivor()
-    cluster.node("alpha").guard.break_fence_devices("fails", 1000)
+    cluster.node("alpha").guard.software.break_fence_devices("fails", 1000)
     for _ in range(2):
         assert not interruptions(cluster, lambda: cluster.node("alpha").restart(0.3), 5.0)
         assert cluster.health().quorate

@@ -24,8 +24,10 @@ from aisexec_tools.sim.checkers import (
     one_moment,
     references,
 )
+from aisexec_tools.sim.checkers.guard_rules import CHECKERS as GUARD_CHECKERS
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.cluster import notifier
+from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
 from aisexec_tools.sim.cluster.history import (
     Answered,
     Called,
@@ -49,9 +51,10 @@ from aisexec_tools.sim.cluster.history import (
     Violation,
 )
 from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
-from aisexec_tools.sim.cluster.programs import IN_MAINTENANCE
+from aisexec_tools.sim.cluster.programs import BREACH
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
+from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES
 from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 from aisexec_tools.sim.services.ckpt import failover
 from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
@@ -483,6 +486,11 @@ def together(*changes: Corruption) -> Corruption:
     return every
 
 
+def mounted_twice(history: History) -> None:
+    history.keys = {**history.keys, DISK_KEY: "mount"}
+    history.records += [Notified(9.0, one, 0, "runs", (f"safComp=disk,safApp={FILES}",)) for one in (A, B)]
+
+
 def adding(*records: Record) -> Corruption:
     """Return a change that appends records."""
     return lambda history: history.records.extend(records)
@@ -658,6 +666,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("a doubt that lasts", ledger_progress.check, left("ledger", LedgerSnapshot(is_doubted=True))),
     ("a lock", left_behind.check, left("lck", LCK_END.content)),
     ("twice at a time", amf.one_active.check, instead(ENDS)),
+    ("a disk on two nodes", amf.one_mount.check, mounted_twice),
+    *((one.rule, one, adding(Notified(9.0, A, 0, BREACH, (one.rule, "text")))) for one in GUARD_CHECKERS),
     ("ended in maintenance", amf.maintained.check,
      instead(ENDS, ENDS._replace(content=(*ENDS.content, IN_MAINTENANCE, "9")))),
     ("without what it needs", amf.in_order.check,

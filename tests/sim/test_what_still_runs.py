@@ -101,9 +101,8 @@ def test_service_does_not_move_while_its_removed_step_is_an_orphan():
 )
 def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
     cluster = Failover(service("db", UNIT) + service("web", PROGRAM))
-    strays = [cluster.node(name).guard.by_systemd for name in ("beta", "gamma")]
-    for units in strays:
-        units["db.service"] = False
+    systemds = [cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")]
+    strays = [one.start_at_boot("db.service", can_stop=False) for one in systemds]
     cluster.start().pass_time(8)
     before = len(cluster.history.records)
 
@@ -116,8 +115,8 @@ def test_reload_does_not_forget_a_stray_that_cannot_be_stopped(new):
     restart(cluster)  # a new ring makes the nodes compare the table with what they run
     cluster.pass_time(5)
     assert not has_started()
-    for units in strays:
-        units["db.service"] = True
+    for unit in strays:
+        unit.can_stop = True
     assert cluster.wait(has_started, 20)
 
 
@@ -215,16 +214,15 @@ def test_no_timeout_clears_a_mismatched_member_that_cannot_stop_an_orphan():
 
 def test_stray_stays_an_orphan_when_a_reload_gives_its_service_back_to_the_node():
     cluster = Failover(service("db", UNIT))
-    strays = [cluster.node(name).guard.by_systemd for name in ("beta", "gamma")]
-    for units in strays:
-        units["db.service"] = False
+    systemds = [cluster.node(name).guard.kernel.systemd for name in ("beta", "gamma")]
+    strays = [one.start_at_boot("db.service", can_stop=False) for one in systemds]
     cluster.start().pass_time(8)
     for nodes in ("alpha", "alpha beta gamma"):
         cluster.reload(service("db", UNIT, nodes))
         cluster.pass_time(4)
         assert not cluster.engine().table.actives(0)
-    for units in strays:
-        units["db.service"] = True
+    for unit in strays:
+        unit.can_stop = True
     assert cluster.wait(lambda: cluster.engine().table.actives(0), 20)
 
 

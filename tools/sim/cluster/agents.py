@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
 
-from aisexec.services.base.programs import Command
+from aisexec_tools.sim.guard.kernel import FakeKernel
 
 RESOURCES: Final = "/resource.d/"
 """A substring of the path of every agent."""
@@ -23,30 +24,19 @@ METADATA: Final = """
 """
 
 
-class Guard(Protocol):
-    """The part of the simulated guard that agents use."""
-
-    def runs(self, component: str) -> bool: ...
-
-    def has_fault(self, what: str, component: str) -> bool: ...
-
-    def start_resource(self, component: str) -> None: ...
-
-    def launch_agent_client(self, component: str) -> None: ...
-
-    def record_role(self, what: str, component: str) -> None: ...
-
-
-def is_agent_action(command: Command) -> bool:
+def is_agent_action(argv: Sequence[str]) -> bool:
     """Return True if a command runs an action of an OCF agent."""
-    return len(command.argv) > 1 and RESOURCES in command.argv[-2]
+    return len(argv) > 1 and RESOURCES in argv[-2]
 
 
 class SimulatedAgents:
-    """Answers the actions of all agents on a node, and tracks which resources are promoted."""
+    """Answers the daemon's actions of all agents on a node, and tracks which resources are promoted."""
 
-    def __init__(self, guard: Guard) -> None:
-        self._guard = guard
+    def __init__(
+        self, kernel: FakeKernel, record: Callable[[str, str], None], launch: Callable[[str], None]
+    ) -> None:
+        """`launch` starts the client through which an agent sets its score."""
+        self._kernel, self._record, self._launch = kernel, record, launch
         self._promoted: set[str] = set()
         self.started: set[str] = set()
         """The components that an agent has started or tried to start."""
@@ -55,31 +45,31 @@ class SimulatedAgents:
         """Record that a resource has stopped, which also ends its promotion."""
         if component in self._promoted:
             self._promoted.discard(component)
-            self._guard.record_role("demoted", component)
+            self._record("demoted", component)
 
-    def act(self, component: str, command: Command) -> tuple[int, str]:
+    def act(self, component: str, action: str, env: Mapping[str, str]) -> tuple[int, str]:
         """Perform an agent's action, and return its exit status and output."""
-        action, runs = command.argv[-1], self._guard.runs(component)
-        self._guard.record_role(ACTED, component)
+        kernel, runs = self._kernel, component in self._kernel.workloads
         if action == "meta-data":
             return RUNS, METADATA
-        if self._guard.has_fault("ill", component) or self._guard.has_fault(f"bad {action}", component):
+        if kernel.fault_time("ill", component) or kernel.fault_time(f"bad {action}", component):
             return FAILED, ""
         if action == "monitor":
-            if runs and command.env.get(INTERVAL) == "0":
-                self._guard.launch_agent_client(
-                    component
-                )  # real agents restore their score when they are probed
+            if runs and env.get(INTERVAL) == "0":
+                self._launch(component)  # real agents restore their score when they are probed
             return (PROMOTED if component in self._promoted else RUNS if runs else DOES_NOT_RUN), ""
         if action == "start":
             self.started.add(component)
             if not runs:
-                self._guard.start_resource(component)
+                kernel.start_workload(component, component)
+                self._launch(component)
+        elif action == "stop":
+            kernel.stop_workload(component)
         elif action == "promote":
             if not runs:
                 return DOES_NOT_RUN, ""
             self._promoted.add(component)
-            self._guard.record_role("promoted", component)
+            self._record("promoted", component)
         elif action == "demote":
             self.on_stopped(component)
         return RUNS, ""

@@ -185,11 +185,11 @@ class WatchedExecutive(Executive):
     def update_maintenance(self) -> None:
         """Tell the simulated guard which nodes are in maintenance, so that it can flag a forbidden stop."""
         if self._failover is not None and not self._failover.status.participates:
-            self.node.guard.set_maintenance(set(), known_to_all=False)
+            self.node.guard.components.set_maintenance(set(), known_to_all=False)
         elif self._failover is not None and (self._saw_admin_command or self._failover.table.admin_time):
             self._saw_admin_command = True
             known_to_all = self._failover.table.may_assign and not self.sync.running
-            self.node.guard.set_maintenance(
+            self.node.guard.components.set_maintenance(
                 self._failover.table.maintenance, known_to_all=known_to_all
             )
 

@@ -56,8 +56,8 @@ def _slow_neighbour() -> Patches:
     has_turn = Stops._has_turn
 
     def waits_for_all(self: Stops, component: str) -> bool:
-        resources = self._context.resources.values()
-        is_behind = any(isinstance(one, StopCommand) and one.state is RELEASING for one in resources)
+        commands = (one for one in self._context.resources.values() if isinstance(one, StopCommand))
+        is_behind = any(self.plan(one.component).service != self.plan(component).service for one in commands)
         return has_turn(self, component) and not (is_behind and self._context.find(component, FileSystem))
 
     return [(Stops, "_has_turn", waits_for_all)]

@@ -37,6 +37,7 @@ from aisexec.turn import polling
 from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
+from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
 from aisexec_tools.sim.plans import ledger_faults
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.registry import SERVICES
@@ -46,6 +47,7 @@ mutation = MUTATIONS.add
 for _service in SERVICES.values():
     MUTATIONS.update(_service.mutations)
 MUTATIONS.update(ledger_faults.MUTATIONS)
+MUTATIONS.update(GUARD_MUTATIONS)
 
 
 def _visited_by(change: Callable[[Core, wire.OrfToken], wire.OrfToken]) -> Patches:

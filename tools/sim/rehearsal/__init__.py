@@ -1,7 +1,7 @@
 """`aisexec-rehearse` simulates failures on a user's corosync.conf and amf.conf.
 
 files, model         the two files as text, and the cluster that they describe
-stage, guard         that cluster in the simulator, with programs that take time to start and stop
+fixture, software    that cluster in the simulator, with programs that take time to start and stop
 timeline             when each service was available
 failures             the failures that can be injected
 scenario             one run and its effects on the services

@@ -186,7 +186,7 @@ def _break(stage: RehearsedCluster, failure: Failure) -> None:
 
 def _lose_carrier(stage: RehearsedCluster, nodeid: int) -> None:
     for device in _devices(stage.subject, nodeid):
-        stage.nodes[nodeid].guard.health.set_carrier(device, is_up=False)
+        stage.nodes[nodeid].guard.kernel.set_carrier(device, is_up=False)
 
 
 def _devices(model: ClusterModel, nodeid: int) -> list[str]:
@@ -197,11 +197,11 @@ def _devices(model: ClusterModel, nodeid: int) -> list[str]:
 
 def _fail_node_checks(stage: RehearsedCluster, failure: Failure) -> None:
     for nodeid in failure.nodes:
-        health = stage.nodes[nodeid].guard.health
+        guard = stage.nodes[nodeid].guard
         for check in stage.group(failure.service).node_checks:
-            health.failing.add(check.name)
+            guard.software.failing_checks.add(check.name)
             if check.link:
-                health.set_carrier(check.link, is_up=False)
+                guard.kernel.set_carrier(check.link, is_up=False)
 
 
 KINDS: Final[Mapping[str, Kind]] = {

@@ -22,9 +22,9 @@ from aisexec_tools.sim.cluster.history import Delivered, Notified, Record
 from aisexec_tools.sim.cluster.network import Network
 from aisexec_tools.sim.cluster.node import Node
 from aisexec_tools.sim.plans.plan import NetworkProfile
-from aisexec_tools.sim.rehearsal.guard import Behaviour, RehearsedPrograms
 from aisexec_tools.sim.rehearsal.model import BOARDS, ClusterModel
 from aisexec_tools.sim.rehearsal.qnetd import Qnetd
+from aisexec_tools.sim.rehearsal.software import Behaviour, RehearsedSoftware
 from aisexec_tools.sim.rehearsal.timeline import Timeline
 
 LATENCY: Final = 0.001
@@ -79,8 +79,7 @@ class RehearsedCluster(Network):
         for nodeid, node in self.nodes.items():
             node.options = subject.options[nodeid]
             node.programs_end_timeout = None
-            node.guard = RehearsedPrograms(node, self, components)
-            node.machine.programs = node.guard
+            node.guard.software = RehearsedSoftware(node, self, components)
         if options.quorum.device is not None:
             self.arbiter = Qnetd(options.quorum.device, self._reaches_outside)
         self.timelines = {group.label: Timeline(group.active) for group in subject.simulated}
@@ -128,7 +127,7 @@ class RehearsedCluster(Network):
 
     def _holds(self, unit: Unit) -> bool:
         """Return True if a component of the unit runs. An SA-aware one counts only while it is active."""
-        guard = self._guard(unit.nodeid)
+        guard = self.nodes[unit.nodeid].guard
         return any(
             guard.runs(one.name) and (not one.aware or self._roles.get(one.name) == "active")
             for one in unit.components
@@ -136,13 +135,13 @@ class RehearsedCluster(Network):
         )
 
     def _serves(self, unit: Unit) -> bool:
-        guard = self._guard(unit.nodeid)
+        software = self._software(unit.nodeid)
         there = not self.nodes[unit.nodeid].paused and not self.is_cut_off(unit.nodeid)
-        there = there and guard.health.dead_links.isdisjoint(one.device for one in unit.components)
-        return there and all(guard.works(one.name) for one in unit.components)
+        there = there and software.kernel.dead_links.isdisjoint(one.device for one in unit.components)
+        return there and all(software.works(one.name) for one in unit.components)
 
-    def _guard(self, nodeid: int) -> RehearsedPrograms:
-        return cast("RehearsedPrograms", self.nodes[nodeid].guard)
+    def _software(self, nodeid: int) -> RehearsedSoftware:
+        return cast("RehearsedSoftware", self.nodes[nodeid].guard.software)
 
     @property
     def all_reached(self) -> bool:
@@ -265,12 +264,12 @@ class RehearsedCluster(Network):
     def hang(self, service: str) -> None:
         """Make a service's processes hang on all nodes."""
         for nodeid in self.nodes:
-            self._guard(nodeid).hang(service)
+            self._software(nodeid).hang(service)
 
     def kill(self, service: str) -> None:
         """Kill a service's processes on all nodes."""
         for nodeid in self.nodes:
-            self._guard(nodeid).die(service)
+            self._software(nodeid).die(service)
 
     def pause(self, nodeid: int) -> None:
         """Pause a whole machine."""

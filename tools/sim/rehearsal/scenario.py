@@ -14,8 +14,8 @@ from aisexec_tools.sim.plans.plan import Plan
 from aisexec_tools.sim.rehearsal.failures import KINDS, Failure, step_of
 from aisexec_tools.sim.rehearsal.files import Files
 from aisexec_tools.sim.rehearsal.fixture import Cause, RehearsedCluster
-from aisexec_tools.sim.rehearsal.guard import Behaviour
 from aisexec_tools.sim.rehearsal.model import ClusterModel, model_of
+from aisexec_tools.sim.rehearsal.software import Behaviour
 
 EVENTS_MAX: Final = 3_000_000
 RECOVERY_TIMEOUT: Final = 60.0

@@ -26,7 +26,7 @@ from aisexec.config.types.cluster import (
 )
 from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
-from aisexec_tools.sim.cluster.programs import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
+from aisexec_tools.sim.cluster.software import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
     FOLLOWER,
     HOSTS,

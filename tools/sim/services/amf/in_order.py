@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from aisexec_tools.sim.cluster.components import BY_ITSELF
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.cluster.programs import MOMENT, REACTION
 from aisexec_tools.sim.services.amf.cluster import STEPS, USED, USER
@@ -14,7 +15,7 @@ def check(history: History) -> None:
     """Check on each node that no step runs without the steps that it depends on.
 
     A step that dies by itself is exempt for a moment, as the guard may already have been asked to start the
-    next.
+    next. When the guard stops everything, processes and addresses end at once, in no order.
     """
     running: dict[tuple[int, str], dict[str, Notified]] = {}
     died: dict[tuple[int, str, str], float] = {}
@@ -26,14 +27,14 @@ def check(history: History) -> None:
             continue
         name, _, rest = record.content[0].removeprefix("safComp=").partition(",")
         service = rest.rpartition("=")[2]
-        node = record.incarnation[0]
+        node, is_stopped = record.incarnation[0], record.event == "ended" and BY_ITSELF not in record.content
         if service == USER and record.event == "runs":
             if DISK not in running.get((node, USED), {}):
                 raise Violation(PROPERTY, f"{USER} is started on node {node} without {USED}", (record,))
             users[node] = record
         elif service == USER:
             users.pop(node, None)
-        elif service == USED and name == DISK and record.event == "ended" and node in users:
+        elif service == USED and name == DISK and is_stopped and node in users:
             raise Violation(PROPERTY, f"{USED} ends on node {node} under {USER}", (users[node], record))
         if service not in STEPS:
             continue
@@ -52,7 +53,7 @@ def check(history: History) -> None:
             there[name] = record
         else:
             there.pop(name, None)
-            if len(record.content) > 1:
+            if BY_ITSELF in record.content:
                 died[node, service, name] = _noticed(history, node, record.at)
 
 

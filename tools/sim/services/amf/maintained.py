@@ -5,9 +5,9 @@ from __future__ import annotations
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import name
+from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.cluster.machine import host_name
-from aisexec_tools.sim.cluster.programs import IN_MAINTENANCE
 from aisexec_tools.sim.services.amf.cluster import EDITED, SA_AWARE
 
 PROPERTY = "maintenance"

@@ -23,7 +23,10 @@ from aisexec_ipc.layouts.amf import (
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
 from aisexec_tools.sim.cluster.history import Incarnation
-from aisexec_tools.sim.cluster.programs import KILLED, SimulatedPrograms
+from aisexec_tools.sim.cluster.programs import SimulatedPrograms
+from aisexec_tools.sim.guard.bystanders import DISTURBANCES
+from aisexec_tools.sim.guard.machine import MANNERS, OPERATIONS
+from aisexec_tools.sim.guard.processes import KILLED
 from aisexec_tools.sim.programs.caller import Caller
 from aisexec_tools.sim.programs.program import Pending, Recorder, pack
 from aisexec_tools.sim.services.amf.cluster import (
@@ -56,7 +59,7 @@ class AmfProgram(Caller):
         "kill_first": "NODE PID SERVICE: kill the process that the service's other processes depend on",
         "fail": "NODE PID SERVICE TIME: for TIME, its processes exit here as soon as they start",
         "ill": "NODE PID SERVICE TIME: for TIME, its checks fail here",
-        "busy": "NODE PID SERVICE TIME: for TIME, its file system cannot be unmounted here",
+        "busy": "NODE PID SERVICE TIME: for TIME, a process that cannot be killed uses its file system here",
         "stuck": "NODE PID SERVICE TIME: for TIME, its processes cannot be stopped here",
         "unfit": "NODE PID SERVICE: pull the link of `one` here, or fail the node check of `six`",
         "fit": "NODE PID SERVICE: undo `unfit`",
@@ -72,6 +75,11 @@ class AmfProgram(Caller):
         " in this callback: start, active, standby, quiesced, quiescing, remove, healthcheck or terminate",
         "outlets": "NODE PID HOW TIME: for TIME, fence commands fail (fails) or falsely succeed (lies)",
         "guard": "NODE PID: kill the guard of this node",
+        "new_guard": "NODE PID: have the guard of this node upgrade itself in place",
+        "effect": "NODE PID SERVICE HOW OPERATION TIME: for TIME, an operation of the guard goes wrong here."
+        f" HOW: {', '.join(MANNERS)}. OPERATION: {', '.join(OPERATIONS)}",
+        "bystander": "NODE PID SERVICE HOW TIME: for TIME, something else uses or changes its mounts here:"
+        f" {', '.join(DISTURBANCES)}; with `address`, the node has its address on another device",
         "restart": "NODE PID HOW: restart the daemon, after a kill or for an upgrade",
         "order": "NODE PID OPERATION ENTITY: run a command: lock, unlock, shutdown, si_swap, restart",
         "gone": "NODE PID MEMBER: declare MEMBER gone, if it is powered off",
@@ -91,7 +99,7 @@ class AmfProgram(Caller):
     def begin(self, component: str) -> None:
         """Start acting for a component: register it, or set its score if an agent controls it."""
         self.component = self._component = component
-        if self._programs.by_agent(component):
+        if component in self._programs.software.agents.started:
             self.want_score()
         else:
             self._do("start", self.want_register)
@@ -114,16 +122,17 @@ class AmfProgram(Caller):
         slow.
         """
         programs, component, now = self._programs, self._component, self.recorder.now
-        crashes = programs.has_fault(f"crash {what}", component)
-        if self._hangs or programs.has_fault(f"hang {what}", component) or (crashes and not self.component):
+        software = programs.software
+        crashes = software.has_fault(f"crash {what}", component)
+        if self._hangs or software.has_fault(f"hang {what}", component) or (crashes and not self.component):
             self._hangs = True
             self.record_event("hangs", component)
         elif crashes:
-            programs.end(component, KILLED)
-        elif now >= self._busy and not programs.has_fault(f"slow {what}", component):
+            software.end(component, KILLED)
+        elif now >= self._busy and not software.has_fault(f"slow {what}", component):
             then()
         else:
-            self._busy = max(now, self._busy) + SLOW * programs.has_fault(f"slow {what}", component)
+            self._busy = max(now, self._busy) + SLOW * software.has_fault(f"slow {what}", component)
             if what == "healthcheck" and self._busy > now + SLOW:
                 self.record_event("hangs", component)
             programs.later(self._busy - now, lambda: None if self._hangs or self._dead else then())
@@ -200,16 +209,27 @@ class AmfProgram(Caller):
             request = pack(layout, AmfRequest.QUIESCING_COMPLETE, layout.size, invocation, CsError.OK)
             self.call("complete", request)
         elif what == "terminate":
-            self._programs.later(SLOW / 10, lambda: self._programs.end(self._component, 0))
+            self._programs.later(SLOW / 10, lambda: self._programs.software.end(self._component, 0))
 
     def want_spoil(self, service: str, callback: str, how: str, time: str) -> None:
         self._programs.inject(f"{how} {callback}", service, float(time))
 
     def want_outlets(self, how: str, time: str) -> None:
-        self._programs.break_fence_devices(how, float(time))
+        self._programs.software.break_fence_devices(how, float(time))
 
     def want_guard(self) -> None:
         self._programs.kill_guard()
+
+    def want_new_guard(self) -> None:
+        self._programs.upgrade_guard()
+
+    def want_effect(self, service: str, how: str, operation: str, time: str) -> None:
+        self._programs.inject(f"{how} {operation}", service, float(time))
+        self._programs.components.record(UNSTOPPABLE, service)
+
+    def want_bystander(self, service: str, how: str, time: str) -> None:
+        self._programs.disturb(service, how, float(time))
+        self._programs.components.record(UNSTOPPABLE, service)
 
     def want_restart(self, how: str) -> None:
         self._programs.restart(how)
@@ -250,25 +270,24 @@ class AmfProgram(Caller):
         self._set_fitness(service, is_fit=True)
 
     def _set_fitness(self, service: str, *, is_fit: bool) -> None:
-        health = self._programs.health
         if service == USED:
-            health.set_carrier(VIRTUAL_IP, is_up=is_fit)
+            self._programs.kernel.set_carrier(VIRTUAL_IP, is_up=is_fit)
         elif service == EDITED[0]:
-            health.failing = set() if is_fit else {NODE_CHECK.name}
+            self._programs.software.failing_checks = set() if is_fit else {NODE_CHECK.name}
         else:
             return
-        self._programs.record_role("fit" if is_fit else "unfit", service)
+        self._programs.components.record("fit" if is_fit else "unfit", service)
 
     def want_ill(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("ill", service, float(time))
 
     def want_busy(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("busy", service, float(time))
-        self._programs.record_role(UNSTOPPABLE, service)
+        self._programs.components.record(UNSTOPPABLE, service)
 
     def want_stuck(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("stuck", service, float(time))
-        self._programs.record_role(UNSTOPPABLE, service)
+        self._programs.components.record(UNSTOPPABLE, service)
 
     def want_slow(self, service: str, time: str) -> None:
         self._programs.inject("slow", service, float(time))

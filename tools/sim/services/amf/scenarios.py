@@ -6,12 +6,15 @@ import random
 from collections.abc import Callable, Sequence
 from itertools import count, product
 
+from aisexec_tools.sim.guard.bystanders import DISTURBANCES
+from aisexec_tools.sim.guard.machine import MANNERS
 from aisexec_tools.sim.plans.step import Step, Times, Worker
 from aisexec_tools.sim.services.amf.cluster import (
     ALERTING,
     CHECKED,
     EDITED,
     EXTRAS,
+    FILES,
     MEMBERS,
     ON_ONE,
     SA_AWARE,
@@ -199,6 +202,31 @@ def _crashes_repeatedly(scenario: _Scenario) -> None:
         scenario.client_step(min(at + 0.7 * count_so_far, scenario.times.end), node, "amf.kill", "all")
 
 
+def _troubles_the_guard(scenario: _Scenario) -> None:
+    """Let a guard's effects go wrong and bystanders interfere, around a move, a crash or an upgrade."""
+    draw, end = scenario.draw, scenario.times.end
+    for _ in range(draw.randint(1, 4)):
+        at, (verb, service, *how) = scenario.moment(0.3, 0.9), draw.choice(draw.choice(GUARD_TROUBLES))
+        seconds = f"{min(draw.choice((0.5, 3.0, end)), end - at):.4f}"
+        for node in draw.sample(scenario.nodes, draw.randint(1, len(scenario.nodes))):
+            scenario.client_step(at, node, verb, service, *how, seconds)
+        move = "amf.order", "si_swap", f"safSi={service},safApp={service}"
+        then = draw.choice((move, move, ("amf.kill", service), ("amf.guard",), ("amf.new_guard",)))
+        scenario.client_step(min(at + draw.choice((0.01, 0.4)), end), draw.choice(scenario.nodes), *then)
+    for node in scenario.nodes:
+        scenario.client_step(scenario.moment(0.2, 1.0), node, "amf.new_guard")
+
+
+GUARD_TROUBLES: Sequence[Sequence[tuple[str, ...]]] = (
+    [("amf.effect", "two", how, "exec") for how in MANNERS],
+    [("amf.effect", USED, how, what) for how in MANNERS for what in ("probe", "assign", "resolve")],
+    [("amf.effect", USED, "late", "withdraw"), ("amf.effect", USED, "fail", "mount")],
+    [("amf.effect", FILES, how, what) for how in MANNERS for what in ("resolve", "mount", "unmount")],
+    [("amf.bystander", USED, how) for how in ("shell", "copy", "container", "pin", "remount", "address")],
+    [("amf.bystander", FILES, how) for how in DISTURBANCES],
+)
+"""Only the exclusive disk gets the faults that outlast a lease, because only its takeover waits for proof."""
+
 SCENARIOS: Sequence[Callable[[_Scenario], None]] = (
     _changes_files,
     _declares_gone,
@@ -214,6 +242,7 @@ SCENARIO_CHANCE = 0.2
 STATUS_CHANCE = 0.15
 FITNESS_CHANCE = 0.15
 ALERTS_CHANCE = 0.4
+GUARD_CHANCE = 0.4
 
 
 def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
@@ -241,6 +270,9 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     scenario.draw = random.Random(f"status {draw.getstate()}")
     if len(nodes) > 1 and scenario.draw.random() < STATUS_CHANCE:
         scenario.draw.choice(STATUS_SCENARIOS)(scenario)
+    scenario.draw = random.Random(f"guard {draw.getstate()}")
+    if scenario.draw.random() < GUARD_CHANCE:
+        _troubles_the_guard(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")
