@@ -70,7 +70,8 @@ class Unfencing:
         self._tasks = tasks
         self._metadata = metadata
         metadata.on_read = self._on_metadata
-        self._here = Target(0, "")
+        self._here: Target | None = None
+        """None without a quorum provider. No node is fenced then, and no term would allow unfencing."""
         self._context = tasks.context
         self.services = LocalServices()
         self._devices: list[Device] = []
@@ -107,6 +108,8 @@ class Unfencing:
 
     def _read_devices(self, *, if_new: Access) -> None:
         self._publish_soon()
+        if self._here is None:
+            return
         try:
             levels = Topology(self._context.map).levels(self._here)
         except ValueError:  # only a change of cmap can cause this, and fencing reports it
