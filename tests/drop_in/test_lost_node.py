@@ -7,6 +7,7 @@ as two servers have on shared storage.
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import threading
 from contextlib import ExitStack, contextmanager
@@ -88,20 +89,20 @@ def start(site):
         return site.machines.values()
 
     yield start
-    for machine in site.machines.values():
-        assert "Traceback" not in machine.run("journalctl --no-pager -u corosync")
-        assert "cannot handle" not in machine.run("journalctl --no-pager -u corosync")
+    logs = [machine.call("journalctl --no-pager -u corosync")[1] for machine in site.machines.values()]
     for machine in site.machines.values():
         machine.cut_power()
     site.network.plug_in(1)
     for machine in site.machines.values():
+        (machine.directory / "upper/etc/corosync/amf.conf").unlink(missing_ok=True)
         machine.boot()
         machine.run("systemctl stop corosync")
+    assert not re.findall(".*(?:Traceback|cannot handle|has failed to carry out).*", "".join(logs))
 
 
 def see(machine, script, text=""):
     def explain():
-        log = machine.call("aisctl status || true; journalctl -n 60 --no-pager")[1]
+        log = machine.call("aisctl status || true; journalctl -n 30 --no-pager -u corosync")[1]
         return f"{script} on {machine} does not say {text!r}:\n{machine.call(script)[1]}\n{log}"
 
     def is_seen():
@@ -202,8 +203,6 @@ def test_disk_is_not_mounted_while_a_lost_node_can_write(site, start, tmp_path, 
             assert disk.at_takeover is None
             alpha.run(release)
         see(beta, "test -e /run/written")
-    if end == "confirm-off":
-        alpha.boot()
 
 
 def test_slow_neighbour_does_not_delay_the_unmount(site, start, tmp_path):
@@ -320,7 +319,7 @@ def test_guard_upgrades_itself_while_its_services_run(site, start, tmp_path):
     with shared_disk(site, tmp_path):
         alpha, beta, _ = start(services)
         see(alpha, "test -e /run/written && systemctl is-active busy")
-        see(beta, "aisctl service why files", "active on alpha")
+        see(beta, "aisctl service why files", "alpha (first choice): active")
         processes = "pgrep -x aisexec-guard; pgrep -x writer; pgrep -fx '/bin/sleep 1000002'"
         before = alpha.run(processes)
         # A fix changes the guard's files.
