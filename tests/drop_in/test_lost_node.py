@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import threading
 from contextlib import ExitStack, contextmanager
@@ -39,7 +40,6 @@ while :; do mkdir -p scratch; rmdir scratch; sleep 0.05; done
 FILES = """\
 service files {
     mount = /dev/sdb /srv/data
-    stop = 3s
     run = /usr/local/bin/writer
     nodes = alpha beta
 OPTION}
@@ -47,8 +47,8 @@ OPTION}
 SLOW_NEIGHBOUR = """\
 service slow {
     run = sleep 1000000
-    stop = sh -c "if [ -e /run/slow ]; then sleep 20; fi"
-    stop = 30s
+    stop = sh -c "if [ -e /run/slow ]; then sleep 90; fi"
+    stop = 100s
     nodes = alpha gamma
 }
 """
@@ -90,11 +90,13 @@ def start(site):
 
     yield start
     logs = [machine.call("journalctl --no-pager -u corosync")[1] for machine in site.machines.values()]
+    print(*logs, sep="\n")  # for the report of a failed test
     for machine in site.machines.values():
         machine.cut_power()
     site.network.plug_in(1)
     for machine in site.machines.values():
         (machine.directory / "upper/etc/corosync/amf.conf").unlink(missing_ok=True)
+        shutil.rmtree(machine.directory / "upper/var/log/journal", ignore_errors=True)
         machine.boot()
         machine.run("systemctl stop corosync")
     assert not re.findall(".*(?:Traceback|cannot handle|has failed to carry out).*", "".join(logs))
@@ -187,7 +189,7 @@ def test_disk_is_not_mounted_while_a_lost_node_can_write(site, start, tmp_path, 
         alpha.run(hold)
         see(alpha, "test -e /run/box || mountpoint /export")
         site.network.unplug(1)
-        see(beta, "aisctl service why files", "confirm-off")
+        see(beta, "aisctl service why files", "waits for an operator")
         see(alpha, "journalctl --no-pager -u corosync | grep 'cannot be stopped'", why)
         assert not is_free(disk.alpha)
         if end == "confirm-off":
@@ -198,7 +200,7 @@ def test_disk_is_not_mounted_while_a_lost_node_can_write(site, start, tmp_path, 
         else:
             site.network.plug_in(1)
             see(beta, "corosync-quorumtool -s", "Nodes:            3")
-            see(beta, "aisctl service why files", why)
+            see(beta, "aisctl service why files", "to stop a service, which has failed so far")
             beta.call("aisctl service move files beta --timeout 3")
             assert disk.at_takeover is None
             alpha.run(release)
@@ -210,9 +212,10 @@ def test_slow_neighbour_does_not_delay_the_unmount(site, start, tmp_path):
     with shared_disk(site, tmp_path):
         alpha, beta, _ = start(FILES.replace("OPTION", "    unfenced_takeover = yes\n") + SLOW_NEIGHBOUR)
         see(alpha, "test -e /run/written && pgrep -fx 'sleep 1000000' && touch /run/slow")
+        see(beta, "aisctl status", "healthy (3 of 3")
         site.network.unplug(1)
         see(beta, "test -e /run/written")
-        alpha.run("pgrep -fx 'sleep 20'")
+        assert alpha.call("pgrep -fx 'sleep 90'")[0] == 0, beta.run("journalctl --no-pager -u corosync")
 
 
 def test_directory_bound_onto_the_mount_is_noticed_and_left_alone(site, start, tmp_path):
@@ -327,7 +330,7 @@ def test_guard_upgrades_itself_while_its_services_run(site, start, tmp_path):
             "touch /usr/lib/aisexec/lib/*/site-packages/aisexec_guard/main.py; systemctl restart corosync"
         )
         see(alpha, "journalctl --no-pager -u corosync", "The guard has upgraded itself")
-        see(alpha, "pgrep -f -- --parent")
+        see(alpha, "pgrep -ax aisexec-guard", "--parent")
         assert alpha.run(processes) == before
         beta.run(f"ssh {SUBNET}.100 test -e /run/written")
         beta.run("aisctl service move files beta; aisctl service move web beta")
