@@ -39,7 +39,7 @@ from aisexec_guard.core.events import (
 )
 from aisexec_guard.core.handover import Handover
 from aisexec_guard.core.mounts import FileSystem
-from aisexec_guard.core.processes import Processes, Role, spawn
+from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, spawn
 from aisexec_guard.core.record import Json
 from aisexec_guard.core.requests import REQUESTS_MAX, Requests, is_harmless, needs_lease
 from aisexec_guard.core.resource import (
@@ -80,8 +80,6 @@ REQUESTS_AT_ONCE: Final = 8
 """The most requests that one event executes. A fork takes milliseconds, and a renewal must not wait."""
 ALIVE_INTERVAL: Final = 2.0
 """Seconds between the signs of life that the guard sends while it stops everything."""
-LEFTOVERS: Final = "what an earlier guard has started"
-"""Stands for a component, because the processes of a crashed guard cannot be told apart."""
 
 _BEFORE_SAVE: Final = (Kill, KillCgroup, WithdrawAddress, Freeze, Observe)
 """The effects that do not wait for the record. Every other one does, so that nothing starts unrecorded."""

@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 from aisexec_guard.core.effects import AbortMount, LookAtMounts, ReleaseMount, ResolveMount, SetDropIn
 from aisexec_guard.core.events import MountReleased, MountResolved, MountsChanged, MountsSeen
 from aisexec_guard.core.mount_table import Entry, MountIdentity, covering, find, inner, is_root_device
-from aisexec_guard.core.processes import Processes, Role, spawn
+from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, is_changing, spawn
 from aisexec_guard.core.resource import (
     ABSENT,
     ACQUIRING,
@@ -250,6 +250,8 @@ class FileSystem(Resource):
             self._attempt(context, MountsSeen(self.id, event.table))
         elif event.is_busy:
             self._retry(context, f"{self.source} is in use: {event.users or 'by the kernel'}")
+        elif is_changing(context, LEFTOVERS):  # SIGKILL does not end a mount(2) that hangs
+            self._retry(context, f"an earlier guard's mount of {self.directory} may still succeed")
         else:
             self._forget(context)
 

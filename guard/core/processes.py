@@ -52,6 +52,8 @@ STUCK_TIMEOUT: Final = 10.0
 """Seconds after SIGKILL at which the surviving processes are reported as stuck."""
 RELOAD_TIMEOUT: Final = 5.0
 """The seconds for which a systemctl command may wait for systemd to read the drop-ins."""
+LEFTOVERS: Final = "what an earlier guard has started"
+"""Stands for a component, because the processes of a crashed guard cannot be told apart."""
 
 
 class Role(StrEnum):

@@ -19,6 +19,7 @@ from aisexec_guard.protocol import (
     Run,
     Start,
     Started,
+    StopFailed,
     StopPlan,
     Unmount,
     Upgrade,
@@ -109,3 +110,15 @@ def test_restarted_executive_hears_alive_only_when_the_inherited_lease_expires()
     client.send(Upgrade([GUARD_PROGRAM, "new"], "1.6.1", "new"))
     assert client.wait(lambda: Alive in map(type, client.reports))
     assert (client.now, client.driver.upgrades) == (pytest.approx(until), 1)
+
+
+def test_mount_that_succeeds_long_after_its_guard_has_crashed_is_unmounted():
+    client = VirtualGuardClient()
+    client.kernel.inject("hang mount", "", 30)
+    client.request(Mount, "files", "/dev/sdb", "/srv", "", "", 60.0)
+    assert client.wait(lambda: client.kernel.processes)
+    client.kill()
+    client = VirtualGuardClient(after=client, waits=False)
+    assert client.wait(lambda: Clean in map(type, client.reports))
+    assert StopFailed in map(type, client.reports)
+    assert not client.kernel.mounts.is_mounted("/srv")
