@@ -43,6 +43,7 @@ from aisexec_guard.core.processes import LEFTOVERS, Processes, Role, spawn
 from aisexec_guard.core.record import Json
 from aisexec_guard.core.requests import REQUESTS_MAX, Requests, is_harmless, needs_lease
 from aisexec_guard.core.resource import (
+    ACQUIRING,
     FROZEN,
     HELD,
     STUCK,
@@ -383,6 +384,9 @@ class Guard:
                 requests.execute(request)
         self._stops.forget_requests()
         for one in context.resources.values():
+            if _is_starting(one):  # the next executive could not understand the answer
+                requests.keys.pop(one.component, None)
+        for one in context.resources.values():
             is_kept = may_continue and one.component in requests.keys
             if isinstance(one, Address | FileSystem | Processes) and not (is_kept and _reports_end(one)):
                 one.number = 0  # the next executive may use the same number
@@ -492,6 +496,11 @@ class Guard:
 
 def _is_leased(resource: Resource) -> bool:
     return not isinstance(resource, Processes) or resource.is_leased
+
+
+def _is_starting(resource: Resource) -> bool:
+    is_requested = isinstance(resource, Address | FileSystem | Processes) and _reports_end(resource)
+    return is_requested and resource.state is ACQUIRING
 
 
 def _reports_end(resource: Resource) -> bool:

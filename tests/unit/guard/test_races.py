@@ -122,3 +122,13 @@ def test_mount_that_succeeds_long_after_its_guard_has_crashed_is_unmounted():
     assert client.wait(lambda: Clean in map(type, client.reports))
     assert StopFailed in map(type, client.reports)
     assert not client.kernel.mounts.is_mounted("/srv")
+
+
+def test_component_whose_start_is_unanswered_is_not_kept():
+    client = VirtualGuardClient()
+    client.send(Lease(client.soon(60), True))
+    client.kernel.inject("slow exec", "", 1)
+    client.request(Start, "web", ["sleep", "99"], {}, [])
+    client.send(Keep("web", "key"))
+    client.reconnect()
+    client.expect(Clean)
