@@ -6,6 +6,7 @@ from collections.abc import Callable, Set
 from typing import Final, Protocol
 
 from aisexec_guard.core.addresses import Address
+from aisexec_guard.core.events import Disconnected
 from aisexec_guard.core.guard import Mode
 from aisexec_guard.core.resource import FROZEN
 from aisexec_guard.protocol import AddAddress, Keep, Mount, RemoveAddress, Run, Start, Stop, Unmount
@@ -72,7 +73,7 @@ class Components:
         self._maintained_since: float | None = None
         """The time when maintenance began on this node, or None outside maintenance."""
         self._ending_since: dict[str, float] = {}
-        """The time when each service began to stop, unless it has been asked to start since."""
+        """The time when each service or component began to stop, unless it has been asked to start since."""
 
     def runs(self, component: str) -> bool:
         """Return True if a component runs, or its address or file system is in place."""
@@ -152,7 +153,12 @@ class Components:
         if isinstance(request, (Stop, RemoveAddress, Unmount)) or (type(request) is Keep and not request.key):
             self._ending_since.setdefault(service_of(request.component), self._node.world.now)
         elif type(request) in (Start, AddAddress, Mount) or (type(request) is Run and request.keeps):
-            self._ending_since.pop(service_of(request.component), None)  # type: ignore[attr-defined]
+            for name in (request.component, service_of(request.component)):  # type: ignore[attr-defined]
+                self._ending_since.pop(name, None)
+        elif type(request) is Disconnected and self._driver.core is not None:
+            # The guard cancels unfinished starts now, although their effects may still come and go later.
+            for component in self._driver.core.context.components.keys() - self._running.keys():
+                self._ending_since.setdefault(component, self._node.world.now)
 
     def _may_end(self, component: str) -> bool:
         """Return True if the node is not in maintenance, or if the stop began before maintenance did."""
@@ -162,4 +168,5 @@ class Components:
         return self._stop_began_at(component) < self._maintained_since + MAINTENANCE_GRACE_TIME
 
     def _stop_began_at(self, component: str) -> float:
-        return self._ending_since.get(service_of(component), self._node.world.now)
+        now = self._node.world.now
+        return min(self._ending_since.get(name, now) for name in (component, service_of(component)))
