@@ -199,7 +199,9 @@ def find_guard(record: Path) -> tuple[socket.socket, int] | None:
     with suppress(OSError), _address(record.with_suffix(SOCKET_SUFFIX)) as address:
         sock.connect(address)
         process, user, _ = credentials(sock)
-        if user in (0, os.geteuid()) and (parent := parent_of(process)):
+        parent = parent_of(process)
+        # If the parent has died, init has inherited the guard. Only the real parent shares its session.
+        if user in (0, os.geteuid()) and parent and os.getsid(parent) == os.getsid(process):
             return sock, parent
     sock.close()
     return None

@@ -16,6 +16,7 @@ import pytest
 
 from aisexec_guard.codec import decode_report
 from aisexec_guard.kernel import cgroups
+from aisexec_guard.kernel.executives import find_guard
 from aisexec_guard.kernel.processes import parent_of
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
@@ -418,3 +419,18 @@ def test_cleanup_command_runs_last_even_if_an_earlier_command_has_recorded_it(gu
         guard.send(request)
         guard.expect(Ran)
     assert [one["is_last"] for one in json.loads(guard.record.read_text())["resources"]] == [True]
+
+
+def test_process_that_has_inherited_a_guard_is_not_taken_for_its_parent(guard, tmp_path):
+    """The daemon sends that parent SIGQUIT, on which systemd freezes, and waits for it to exit."""
+    stopping, go = tmp_path / "stopping", tmp_path / "go"
+    guard.call(Run, "db", ["true"], {}, shell(f"touch {stopping}; {awaits(go)}"), TIMEOUT, answer=Ran)
+    pid = guard.pid
+    guard.process.kill()
+    guard.process.wait(TIMEOUT)
+    try:
+        wait_until(stopping.exists, TIMEOUT, "the guard stops everything")
+        assert find_guard(guard.record) is None
+    finally:
+        go.touch()
+        wait_until(lambda: not alive(pid), TIMEOUT, "the guard has exited")
