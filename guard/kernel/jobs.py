@@ -50,6 +50,11 @@ class Job(Tree):
         self.errors, self.statuses = errors, statuses
         for fd in (one for one in (errors, statuses) if one >= 0):
             os.set_blocking(fd, False)
+        self._watch()
+
+    def _watch(self) -> None:
+        """Watch only the pipe that `poll` reads next. Data in the other would keep the loop spinning."""
+        if (fd := self.errors if self.errors >= 0 else self.statuses) >= 0:
             self._loop.watch(fd, self.poll)
 
     def poll(self) -> None:
@@ -58,6 +63,7 @@ class Job(Tree):
             if self.errors >= 0:
                 problem = os.read(self.errors, 4096).decode("utf-8", "replace")
                 self.errors = self._close(self.errors)
+                self._watch()
                 self._emit(Executed(self.resource, problem))
             if self.statuses >= 0:
                 data = os.read(self.statuses, STATUSES_AT_ONCE * STATUS.size)

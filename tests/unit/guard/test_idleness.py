@@ -1,0 +1,45 @@
+"""Tests that the guard sleeps while it waits. At real-time priority it would starve what it waits for."""
+
+import os
+
+import pytest
+
+from aisexec_guard.core.events import Executed, Exited
+from aisexec_guard.kernel.child import STATUS
+from aisexec_guard.kernel.jobs import Job
+from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.output import Output
+
+pytestmark = pytest.mark.tier("test")
+
+
+class ManualLoop(Loop):
+    """A loop whose timers run only on request."""
+
+    def ready(self):
+        return [fd for fd, _ in self._epoll.poll(0)]
+
+    def run_ready(self):
+        for fd in self.ready():
+            self._readers[fd]()
+
+    def run_all_timers(self):
+        """Run the present timers, due or not, and return their number."""
+        timers, self._timers = self._timers, []
+        return len([timer.callback() for timer in timers if timer.callback])
+
+
+def test_program_that_is_not_executed_yet_does_not_wake_the_guard():
+    loop, events = ManualLoop(), []
+    (errors, program), (statuses, shim) = os.pipe(), os.pipe()
+    Job(loop, events.append, 1, 0, "", Output(loop, -1)).listen(errors, statuses)
+    os.write(shim, STATUS.pack(100, 0))
+    loop.run_ready()
+    assert loop.ready() == []
+    os.close(program)
+    loop.run_ready()
+    os.write(shim, STATUS.pack(100, 3))
+    os.close(shim)
+    while loop.ready():
+        loop.run_ready()
+    assert events == [Executed(1, ""), Exited(1, 3, "")]
