@@ -12,7 +12,7 @@ from aisexec_guard.core.events import Emptied, Event, Executed, Exited, Observed
 from aisexec_guard.core.processes import KILLED, NOT_EXECUTED
 from aisexec_guard.kernel import cgroups
 from aisexec_guard.kernel.child import STATUS, open_shim, start_child
-from aisexec_guard.kernel.loop import Loop, now
+from aisexec_guard.kernel.loop import Loop, Timer, now
 from aisexec_guard.kernel.output import Output
 from aisexec_guard.kernel.processes import (
     KILL_INTERVAL,
@@ -123,6 +123,7 @@ class Jobs:
         """The jobs whose shim was killed. Their processes are now among the guard's other children."""
         self._leftovers: dict[int, list[str]] = {}
         """The cgroups of an earlier guard, by the resource that has adopted them."""
+        self._next_kill: Timer | None = None
 
     def spawn(self, effect: Spawn, emit: Emit | None = None) -> None:
         """Start a program. Its events go to `emit`, if that is given, and otherwise to the core."""
@@ -201,11 +202,13 @@ class Jobs:
         if resource in self.by_resource:
             self.by_resource[resource].kill()
         elif (directories := self._leftovers.get(resource)) is not None:
+            if self._next_kill is not None:
+                self._next_kill.cancel()
             # The shims of a crashed guard kill their own processes.
             for one in directories:
                 cgroups.kill(one)
             if self._record.has_earlier_shims or any(map(cgroups.is_populated, directories)):
-                self._loop.call_later(KILL_INTERVAL, lambda: self.kill(resource))
+                self._next_kill = self._loop.call_later(KILL_INTERVAL, lambda: self.kill(resource))
                 return
             for one in self._leftovers.pop(resource):
                 cgroups.remove(one)

@@ -1,12 +1,13 @@
 """Tests that the guard sleeps while it waits. At real-time priority it would starve what it waits for."""
 
 import os
+from unittest.mock import Mock
 
 import pytest
 
 from aisexec_guard.core.events import Executed, Exited
 from aisexec_guard.kernel.child import STATUS
-from aisexec_guard.kernel.jobs import Job
+from aisexec_guard.kernel.jobs import Job, Jobs
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.output import Output
 
@@ -43,3 +44,12 @@ def test_program_that_is_not_executed_yet_does_not_wake_the_guard():
     while loop.ready():
         loop.run_ready()
     assert events == [Executed(1, ""), Exited(1, 3, "")]
+
+
+def test_repeated_kills_of_stuck_leftovers_share_one_timer():
+    loop = ManualLoop()
+    jobs = Jobs(loop, Mock(), Mock(has_earlier_shims=True), "")
+    jobs.adopt_leftovers(1)
+    for _ in range(3):
+        jobs.kill(1)
+    assert [loop.run_all_timers() for _ in range(2)] == [1, 1]
