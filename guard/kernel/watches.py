@@ -75,10 +75,13 @@ class Watches:
     def _poll(self, number: int, handle: ProcessHandle) -> None:
         if self._watched.get(number, {}).get(handle.pid) is not handle:
             return
-        self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
+        has_exited = False
         with suppress(OSError):  # the guard may be out of descriptors for a moment
-            if handle.has_exited():
-                self._on_exit(number, handle.pid)
+            has_exited = handle.has_exited()
+        if has_exited:
+            self._on_exit(number, handle.pid)
+        else:
+            self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
 
     def _on_exit(self, number: int, pid: int) -> None:
         if not self._will_report(pid) and number in self._watched:
@@ -86,8 +89,7 @@ class Watches:
         elif number in self._watched:  # the descriptor stays readable, and the shim needs the processor
             handle = self._watched[number][pid]
             self._loop.forget(handle.fd)
-            if handle.is_pidfd:
-                self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
+            self._loop.call_later(EXIT_POLL_INTERVAL, partial(self._poll, number, handle))
 
     def _report_exit(self, number: int, status: int, output: str) -> None:
         self.remove(Unwatch(number))

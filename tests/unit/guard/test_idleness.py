@@ -1,6 +1,8 @@
 """Tests that the guard sleeps while it waits. At real-time priority it would starve what it waits for."""
 
 import os
+import signal
+import subprocess
 from unittest.mock import Mock
 
 import pytest
@@ -10,6 +12,8 @@ from aisexec_guard.kernel.child import STATUS
 from aisexec_guard.kernel.jobs import Job, Jobs
 from aisexec_guard.kernel.loop import Loop
 from aisexec_guard.kernel.output import Output
+from aisexec_guard.kernel.watches import Watches
+from aisexec_guard.protocol import Ended, Watch
 
 pytestmark = pytest.mark.tier("test")
 
@@ -53,3 +57,15 @@ def test_repeated_kills_of_stuck_leftovers_share_one_timer():
     for _ in range(3):
         jobs.kill(1)
     assert [loop.run_all_timers() for _ in range(2)] == [1, 1]
+
+
+def test_watch_keeps_one_timer_while_a_shim_is_slow_to_report():
+    loop, reports = ManualLoop(), []
+    watches = Watches(loop, reports.append, will_report=lambda pid: True)
+    with subprocess.Popen(["sleep", "1000"]) as process:
+        watches.add(Watch(1, "web", process.pid, 0))
+        process.kill()
+    loop.run_ready()
+    assert [loop.run_all_timers() for _ in range(4)] == [1, 1, 1, 1]
+    watches.on_reaped(process.pid, -signal.SIGKILL)
+    assert reports == [Ended(1, -signal.SIGKILL, "")]
