@@ -14,7 +14,7 @@ from aisexec_guard.protocol import OUTPUT_MAX
 CHUNK: Final = 64 * 1024
 """Bytes read at once, which is the default capacity of a pipe."""
 THROTTLE_DELAY: Final = 0.01
-"""Seconds that reading pauses after more than OUTPUT_MAX bytes arrived at once, to throttle the program."""
+"""Seconds between two reads. At real-time priority, the guard would otherwise wake for every line."""
 
 
 class Output:
@@ -90,9 +90,8 @@ class Output:
         self._tail = (self._tail + shown)[-OUTPUT_MAX:]
         if self._log is not None:
             self._log.write(shown)
-        if len(data) > OUTPUT_MAX:
-            self._loop.forget(self.fd)
-            self._loop.call_later(THROTTLE_DELAY, self._resume)
+        self._loop.forget(self.fd)
+        self._loop.call_later(THROTTLE_DELAY, self._resume)
 
     def _resume(self) -> None:
         if self.fd >= 0:

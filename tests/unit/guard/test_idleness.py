@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
@@ -69,3 +70,16 @@ def test_watch_keeps_one_timer_while_a_shim_is_slow_to_report():
     assert [loop.run_all_timers() for _ in range(4)] == [1, 1, 1, 1]
     watches.on_reaped(process.pid, -signal.SIGKILL)
     assert reports == [Ended(1, -signal.SIGKILL, "")]
+
+
+def test_short_lines_do_not_wake_the_guard_one_by_one():
+    loop = ManualLoop()
+    output, writer = Output.open(loop)
+    with closing(output), open(writer, "wb", 0) as program:
+        program.write(b"one\n")
+        loop.run_ready()
+        program.write(b"two\n")
+        assert loop.ready() == []
+        loop.run_all_timers()
+        assert loop.ready() == [output.fd]
+        assert output.text() == "one\ntwo"
