@@ -10,6 +10,7 @@ import socket
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
 """The connection is closed when more than this many bytes are waiting to be sent to the executive."""
 SEND_RETRY_DELAY: Final = 0.01
 """Seconds before a blocked send is retried."""
+ACCEPT_RETRY_DELAY: Final = 0.1
 CREDENTIALS: Final = struct.Struct("3i")
 """struct ucred: process id, user id, group id."""
 
@@ -175,8 +177,10 @@ class Executives:
         assert self._listener is not None
         try:
             sock, _ = self._listener.accept()
-        except OSError:
-            return  # the client has already disconnected
+        except OSError:  # without a free descriptor, the connection stays queued and the listener readable
+            self._loop.forget(self._listener.fileno())
+            self._loop.call_later(ACCEPT_RETRY_DELAY, partial(self._watch, self._listener))
+            return
         if credentials(sock)[1] not in (0, os.geteuid()):
             sock.close()
             return

@@ -16,7 +16,6 @@ from aisexec_guard.kernel.drop_ins import DropIns
 from aisexec_guard.kernel.jobs import Emit, Job, Jobs, end_at_once
 from aisexec_guard.kernel.links import Links
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.kernel.mount_helper import mount_table
 from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.record_file import RecordFile
 from aisexec_guard.kernel.systemd import Systemd
@@ -106,8 +105,7 @@ class Kernel:
         self._emit(CgroupSeen(effect.resource, cgroups.is_populated(cgroups.unit_directory(effect.cgroup))))
 
     def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:
-        self._mounts.watch_table()
-        self._emit(MountsSeen(effect.resource, mount_table()))
+        self._emit(MountsSeen(effect.resource, self._mounts.table()))
 
     def _observe(self, effect: effects.Observe) -> None:
         request = effect.request

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from aisexec_guard.core.effects import AbortMount, ReleaseMount, ResolveMount
 from aisexec_guard.core.events import Event, MountReleased, MountResolved, MountsChanged
+from aisexec_guard.core.mount_table import Entry, parse
 from aisexec_guard.kernel import mount_helper
 from aisexec_guard.kernel.child import start_helper
 from aisexec_guard.kernel.loop import Loop
-from aisexec_guard.kernel.mount_helper import mount_table
 
 CHANGE_INTERVAL: Final = 0.05
 """The least seconds between two reports of a change. A container's start can cause hundreds."""
@@ -32,7 +32,14 @@ class Mounts:
         self._table = -1
         self._is_due = False
 
-    def watch_table(self) -> None:
+    def table(self) -> list[Entry]:
+        """Read the mount table. Only the first call needs a free descriptor, so no answer fails for that."""
+        self._watch_table()
+        with open(self._table, "rb", 0, closefd=False) as file:
+            file.seek(0)
+            return parse(file.read())
+
+    def _watch_table(self) -> None:
         """Report each change of the mount table from now on. Most guards never need that."""
         if self._table < 0:
             self._table = os.open("/proc/self/mountinfo", os.O_RDONLY)
@@ -45,7 +52,7 @@ class Mounts:
 
     def _report_change(self) -> None:
         self._is_due = False
-        self._emit(MountsChanged(mount_table()))
+        self._emit(MountsChanged(self.table()))
 
     def resolve(self, effect: ResolveMount) -> None:
         self._run(
@@ -60,10 +67,10 @@ class Mounts:
         self._run(partial(mount_helper.abort, effect), lambda result: None)
 
     def _answer(self, kind: Callable[..., Event], resource: int, result: dict[str, Any]) -> None:
-        self._emit(kind(resource, mount_table(), **result))
+        self._emit(kind(resource, self.table(), **result))
 
     def _run(self, work: Callable[[], object], done: Callable[[dict[str, Any]], None]) -> None:
-        self.watch_table()
+        self._watch_table()
         try:
             pid, pipe = start_helper(work)
         except OSError as error:

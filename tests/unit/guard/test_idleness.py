@@ -1,20 +1,25 @@
 """Tests that the guard sleeps while it waits. At real-time priority it would starve what it waits for."""
 
 import os
+import resource
 import signal
+import socket
 import subprocess
-from contextlib import closing
+from contextlib import closing, contextmanager
 from unittest.mock import Mock
 
 import pytest
 
-from aisexec_guard.core.events import Executed, Exited
+from aisexec_guard.core.effects import ResolveMount
+from aisexec_guard.core.events import Connected, Executed, Exited
 from aisexec_guard.kernel.child import STATUS
+from aisexec_guard.kernel.executives import Executives
 from aisexec_guard.kernel.jobs import Job, Jobs
 from aisexec_guard.kernel.loop import Loop
+from aisexec_guard.kernel.mounts import Mounts
 from aisexec_guard.kernel.output import Output
 from aisexec_guard.kernel.watches import Watches
-from aisexec_guard.protocol import Ended, Watch
+from aisexec_guard.protocol import SOCKET_SUFFIX, Ended, Watch
 
 pytestmark = pytest.mark.tier("test")
 
@@ -83,3 +88,40 @@ def test_short_lines_do_not_wake_the_guard_one_by_one():
         loop.run_all_timers()
         assert loop.ready() == [output.fd]
         assert output.text() == "one\ntwo"
+
+
+@contextmanager
+def no_free_descriptors():
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def test_executive_that_cannot_be_accepted_yet_does_not_wake_the_guard(tmp_path, monkeypatch):
+    loop, events = ManualLoop(), []
+    executives = Executives(loop, tmp_path / "record.json", events.append)
+    executives.listen()
+    monkeypatch.chdir(tmp_path)
+    with executives._listener, socket.socket(socket.AF_UNIX) as executive:
+        executive.connect(f"record{SOCKET_SUFFIX}")
+        with no_free_descriptors():
+            loop.run_ready()
+        assert loop.ready() == []
+        loop.run_all_timers()
+        loop.run_ready()
+        assert list(map(type, events)) == [Connected]
+        executives._channel.close()
+
+
+def test_mount_is_answered_without_free_descriptors():
+    events = []
+    mounts = Mounts(ManualLoop(), events.append, {})
+    assert mounts.table()
+    with no_free_descriptors():
+        mounts.resolve(ResolveMount(1, "none", ""))
+    [answer] = events
+    assert "cannot start a helper" in answer.problem
+    assert "/" in [one.directory for one in answer.table]
