@@ -175,7 +175,7 @@ class FileSystem(Resource):
     def _adopt(self, context: Context, table: Sequence[Entry], entry: Entry) -> None:
         self.is_lost = False
         self.mount_id, self.device, self.root = entry.identity
-        is_only = not any(one.device == entry.device and one != entry for one in table)
+        is_only = _is_only(table, entry)
         self.is_own = (is_only or entry.device == self.node_number) and not is_root_device(
             table, entry.device
         )
@@ -269,7 +269,8 @@ class FileSystem(Resource):
         evicts = is_late and bool(self.node) and self.is_own and not self.is_lost
         # A lazy unmount would take the mounts inside with it.
         is_lazy = is_late and not self.node and entry is not None and inner(event.table, entry) is None
-        is_forced = is_late and not self.node and self.is_own
+        # Force fails the requests of every mount of the file system. Mounts of one NFS export share it.
+        is_forced = is_late and not self.node and self.is_own and _is_only(event.table, entry)
         self.helpers += 1
         context.emit(ReleaseMount(self.id, self.identity, evicts, unmounts, is_lazy, is_forced, self.node))
 
@@ -321,6 +322,10 @@ class FileSystem(Resource):
         RELEASING: {**_ENDING, Timeout: _continue},
         STUCK: _ENDING,
     }  # fmt: skip
+
+
+def _is_only(table: Sequence[Entry], entry: Entry | None) -> bool:
+    return entry is not None and not any(one.device == entry.device and one != entry for one in table)
 
 
 def _is_anonymous_disk(entry: Entry) -> bool:

@@ -132,3 +132,15 @@ def test_component_whose_start_is_unanswered_is_not_kept():
     client.send(Keep("web", "key"))
     client.reconnect()
     client.expect(Clean)
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_unmount_is_not_forced_on_a_later_mount_of_the_same_file_system(is_shared, monkeypatch):
+    client, aborted = VirtualGuardClient(), []
+    mounts = client.kernel.mounts
+    monkeypatch.setattr(mounts, "_abort", aborted.append)
+    client.call(Mount, "files", "server:/", "/srv", "nfs", "", 5.0, answer=Mounted)
+    if is_shared:
+        mounts.mount("/srv", "/mnt", is_bind=True)
+    assert client.call(Unmount, "files", "/srv", 0.0, answer=Mounted).problem == ""
+    assert bool(aborted) != is_shared
