@@ -47,7 +47,7 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     elif arguments[0] == RESUME_ARGUMENT:
         with open(int(arguments[1]), "rb") as file:
             driver = Driver.resume(json.load(file))
-        os.kill(os.getppid(), UPGRADED)
+        _tell_parent()
         driver.run()
     elif arguments[0] == PARENT_ARGUMENT:
         _supervise(int(arguments[1]), int(arguments[2]), *arguments[3:5])
@@ -64,6 +64,13 @@ def _check() -> None:
         open_shim()
     except (OSError, ValueError) as error:
         sys.exit(str(error))
+
+
+def _tell_parent() -> None:
+    """Have the parent upgrade too. If it has died, init has taken its place, and SIGTERM is pending."""
+    parent = os.getppid()
+    if signal.SIGTERM not in signal.sigpending():
+        os.kill(parent, UPGRADED)
 
 
 def _serve(name: str, path: str, release: str, executive: socket.socket | None) -> None:

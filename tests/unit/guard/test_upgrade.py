@@ -11,6 +11,7 @@ import pytest
 
 import aisexec_guard
 from aisexec_guard.launch import build, launch
+from aisexec_guard.main import _tell_parent
 from aisexec_guard.protocol import (
     Clean,
     Ended,
@@ -118,3 +119,12 @@ def test_upgraded_guard_still_watches_and_releases_a_disk(tmp_path):
             os.close(os.open(disk, os.O_RDONLY | os.O_EXCL))
         finally:
             machine.close()
+
+
+@pytest.mark.parametrize(("pending", "count"), [(set(), 1), ({signal.SIGTERM}, 0)])
+def test_init_is_not_signalled_if_the_parent_has_died_during_the_upgrade(monkeypatch, pending, count):
+    signalled = []
+    monkeypatch.setattr(os, "kill", lambda pid, number: signalled.append(pid))
+    monkeypatch.setattr(signal, "sigpending", lambda: pending)
+    _tell_parent()
+    assert signalled == count * [os.getppid()]
