@@ -161,7 +161,7 @@ class Driver:
             if signal.SIGTERM in self._loop.take_signals():
                 signal.raise_signal(signal.SIGTERM)  # it stays pending for the new guard
             if self._events or self._kernel.jobs.has_orphaned:
-                raise OSError(0, "it is busy")
+                raise OSError(0, "")
             own = {
                 "name": self._name,
                 "record": str(self._record.path),

@@ -50,6 +50,7 @@ class MountsChanged(NamedTuple):
 
 class ReexecuteFailed(NamedTuple):
     problem: str
+    """It is empty if the kernel layer was only busy, so that a later attempt can succeed."""
 
 
 # Events for one resource. They are dropped if it has been released meanwhile.

@@ -134,7 +134,7 @@ class Guard:
             Shutdown: self._on_shutdown,
             Observed: self._on_observed,
             MountsChanged: self._on_mounts_changed,
-            ReexecuteFailed: lambda event: self._cancel_upgrade(event.problem),
+            ReexecuteFailed: self._on_reexecute_failed,
         }
 
     def start(self, record: Json, now: float, *, has_executive: bool = True) -> list[Effect]:
@@ -444,6 +444,14 @@ class Guard:
             self._cancel_upgrade(event.output.rpartition("\n")[2] or f"it exited with status {event.status}")
         else:
             self._upgrade.on_checked(self.context)
+
+    def _on_reexecute_failed(self, event: ReexecuteFailed) -> None:
+        if event.problem:
+            self._cancel_upgrade(event.problem)
+        elif self._upgrade is not None:
+            self._upgrade = upgrades.PendingUpgrade(
+                self._upgrade.request, self.context.now + upgrades.RETRY_DELAY
+            )
 
     def _cancel_upgrade(self, problem: str) -> None:
         self._upgrade = None

@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Callable
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from aisexec_guard.kernel.loop import Loop
@@ -44,6 +45,16 @@ class Signal(NamedTuple):
     body: tuple[Any, ...]
 
 
+@cache
+def _library() -> Any:
+    """Return jeepney, or None. The guard looks for it only once, because that can wait for a disk."""
+    try:
+        import jeepney
+    except ImportError:
+        return None
+    return jeepney
+
+
 class Bus:
     """One connection to D-Bus. It does not reconnect once it is lost."""
 
@@ -58,10 +69,8 @@ class Bus:
 
         `connected` is called when method calls can be made, and `lost` once, with the reason, on closing.
         """
-        try:
-            import jeepney
-        except ImportError:
-            raise OSError(0, "python3-jeepney is not installed") from None
+        if (jeepney := _library()) is None:
+            raise OSError(0, "python3-jeepney is not installed")
         self._jeepney = jeepney
         self._loop = loop
         self._connected, self._on_signal, self._lost = connected, on_signal, lost

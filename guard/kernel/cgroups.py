@@ -41,13 +41,12 @@ def own_cgroup(name: str) -> Iterator[str]:
 
 
 def unit_directory(cgroup: str) -> str:
-    """Return the directory of a unit's cgroup, or "" if it has none or if the guard itself runs in it."""
-    with suppress(OSError):
-        for label, root, directory in _hierarchies() if cgroup else ():
-            if f"{_own(label)}/".startswith(f"{cgroup.rstrip('/')}/"):
-                break
-            if cgroup.startswith(f"{root}/") and os.path.isdir(path := directory + cgroup.removeprefix(root)):
-                return path
+    """Return the directory of a unit's cgroup, or "" if it has none or holds the guard. Raises OSError."""
+    for label, root, directory in _hierarchies() if cgroup else ():
+        if f"{_own(label)}/".startswith(f"{cgroup.rstrip('/')}/"):
+            break
+        if cgroup.startswith(f"{root}/") and os.path.isdir(path := directory + cgroup.removeprefix(root)):
+            return path
     return ""
 
 
@@ -92,11 +91,13 @@ def pids_in(directory: str) -> list[int]:
 
 
 def is_populated(directory: str) -> bool:
-    """Return True if a process is in or below a cgroup, even one that is exiting."""
-    with suppress(OSError):
-        if directory:
-            return b"populated 1" in read(f"{directory}/cgroup.events")
-    return bool(pids_in(directory))
+    """Return True if a process may be in or below a cgroup, even one that is exiting."""
+    try:
+        return bool(directory) and b"populated 1" in read(f"{directory}/cgroup.events")
+    except FileNotFoundError:  # cgroup v1, or the cgroup is gone
+        return bool(pids_in(directory))
+    except OSError:
+        return True
 
 
 def _members(directory: str) -> list[int]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -102,7 +103,10 @@ class Kernel:
         self.jobs.kill(effect.resource)
 
     def _look_at_cgroup(self, effect: effects.LookAtCgroup) -> None:
-        self._emit(CgroupSeen(effect.resource, cgroups.is_populated(cgroups.unit_directory(effect.cgroup))))
+        is_populated = True  # unless the kernel shows otherwise
+        with suppress(OSError):
+            is_populated = cgroups.is_populated(cgroups.unit_directory(effect.cgroup))
+        self._emit(CgroupSeen(effect.resource, is_populated))
 
     def _look_at_mounts(self, effect: effects.LookAtMounts) -> None:
         self._emit(MountsSeen(effect.resource, self._mounts.table()))

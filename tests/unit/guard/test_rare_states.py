@@ -1,0 +1,38 @@
+"""Tests of states that the scripts for the fake and the real kernel do not reach."""
+
+from aisexec_guard.core import upgrade
+from aisexec_guard.core.effects import Reexecute, Spawn
+from aisexec_guard.core.events import Emptied, Executed, Exited, ReexecuteFailed, Tick
+from aisexec_guard.core.guard import Guard
+from aisexec_guard.kernel import cgroups
+from aisexec_guard.protocol import Lease, Upgrade
+
+
+def test_plans_that_wait_for_each_other_do_not_block_the_stop():
+    """A reload that reverses `after` sends its plans one by one."""
+    guard, names = Guard(""), ("a", "b")
+    stops = [{"kind": "command", "component": name, "argv": ["stop", name]} for name in names]
+    plans = [[name, name, 0, [other], 1.0] for name, other in zip(names, names[::-1], strict=True)]
+    adopted = guard.start({"resources": stops, "plans": plans}, 0.0)[0]
+    effects = guard.handle(Emptied(adopted.resource), 0.0) + guard.handle(Tick(), 0.0)
+    assert sorted(one.component for one in effects if isinstance(one, Spawn)) == ["a", "b"]
+
+
+def test_cgroup_that_cannot_be_read_does_not_count_as_empty(tmp_path):
+    assert not cgroups.is_populated(str(tmp_path))
+    (tmp_path / "cgroup.events").mkdir()
+    assert cgroups.is_populated(str(tmp_path))
+
+
+def test_upgrade_is_tried_again_if_the_kernel_layer_was_busy():
+    guard = Guard("1")
+
+    def tick(event, now):
+        return [*guard.handle(event, now), *guard.handle(Tick(), now)]
+
+    guard.handle(Upgrade(["new"], "2", ""), 0.0)
+    for now in (0.0, upgrade.RETRY_DELAY):
+        check = next(one.resource for one in tick(Lease(now + 9), now) if isinstance(one, Spawn))
+        effects = [tick(event, now) for event in (Executed(check), Exited(check, 0), Emptied(check))]
+        assert [type(one) for one in effects[-1]] == [Reexecute]
+        assert tick(ReexecuteFailed(""), now) == []
