@@ -371,7 +371,8 @@ def test_every_kind_of_service_recovers(form):
         assert (effect.before, effect.dead, effect.twice) == ((1,), False, 0)
         assert effect.after == ((1,) if failure.kind == "crash" else (2,))
         downtime[failure.kind] = effect.downtime
-    stop_timeout = 2 if form == "agent" else 0  # without fencing, a takeover waits for it
+    # Without fencing, a takeover waits for the stop timeout of an agent or a stop command.
+    stop_timeout = {"agent": 2, "run with a stop command": 30}.get(form, 0)
     assert 5.8 < downtime["node"] - stop_timeout < 7.3
     assert 1 <= downtime["crash"] < 4
     assert 0 < downtime["move"] < 2.5
