@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from inspect import isfunction
 
 import pytest
 
@@ -18,7 +19,7 @@ from aisexec_tools.sim.services.amf import cluster as workload
 
 pytestmark = pytest.mark.tier("ci")
 
-ONE_HOLDER = [checker for checker in ALL if "judge" in checker.__code__.co_names]
+ONE_HOLDER = [checker for checker in filter(isfunction, ALL) if "judge" in checker.__code__.co_names]
 THREE = "seed 1\nnodes 1 2 3\nquorum provider=1\n"
 STARTED = "0 start 1\n0 start 2\n0 start 3\n"
 PROGRAM = workload.Component("program", workload.Kind.PROGRAM, instantiate=("/bin/program",))

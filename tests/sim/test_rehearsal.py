@@ -179,7 +179,7 @@ def test_outage_is_found_and_the_suggested_change_fixes_it(case):
     if case != "two nodes with such a ring":
         assert without_times(indent(shown.strip(), "    ")) in without_times(PAGE)
     finding = next(one for one in results.findings if one.tried and line in lines(one))
-    assert re.search(rf"\.conf:\d+  \+ {re.escape(line)}\n", text)
+    assert re.search(rf"\.conf:\d+  \+ +{re.escape(line)}\n", text)
     failing = [scenario.failures for scenario in finding.scenarios if len(scenario.failures) == finding.size]
     again = rehearse(with_remedies(files, results), *failures, **options)
     left = [
@@ -372,7 +372,8 @@ def test_every_kind_of_service_recovers(form):
         assert effect.after == ((1,) if failure.kind == "crash" else (2,))
         downtime[failure.kind] = effect.downtime
     # Without fencing, a takeover waits for the stop timeout of an agent or a stop command.
-    stop_timeout = {"agent": 2, "run with a stop command": 30}.get(form, 0)
+    # A stop command also runs twice before the start.
+    stop_timeout = {"agent": 2, "run with a stop command": 30 + 2 * 0.05}.get(form, 0)
     assert 5.8 < downtime["node"] - stop_timeout < 7.3
     assert 1 <= downtime["crash"] < 4
     assert 0 < downtime["move"] < 2.5
