@@ -116,6 +116,88 @@ def test_group_without_a_nodelist_follows_the_membership():
     assert cluster.why("testamf")
 
 
+PAIR = """
+group {
+    name = testamf
+    model = nplusm
+    active-units = 1
+    backup-units = 1
+    unit {
+        name = x
+        component {
+            name = a
+        }
+    }
+    unit {
+        name = y
+        component {
+            name = b
+        }
+    }
+}
+"""
+
+
+def active_and_standby():
+    """Return a cluster with an active external component on alpha and its standby on beta."""
+    cluster = Failover(PAIR).start()
+    cluster.pass_time(2)
+    active = cluster.component("a", "alpha")
+    cluster.pass_time(0.5)
+    standby = cluster.component("b", "beta")
+    cluster.pass_time(0.5)
+    assert (active.take_callbacks(), standby.take_callbacks()) == (["ACTIVE"], ["STANDBY"])
+    return cluster, active, standby
+
+
+def hold_reports(cluster, monkeypatch):
+    """Keep alpha's unit reports in flight. Return a list of them, and a function that sends one."""
+    local, held = cluster.engine("alpha").local, []
+    send = local._send
+    monkeypatch.setattr(local, "_send", held.append)
+    return held, send
+
+
+@pytest.mark.parametrize("times", [1, 2])
+def test_component_that_registers_again_gets_no_role_until_its_last_report_is_delivered(times, monkeypatch):
+    cluster, first, second = active_and_standby()
+    held, send = hold_reports(cluster, monkeypatch)
+    for _ in range(times):
+        assert (first.unregister(), first.register()) == (CsError.OK, CsError.OK)
+    monkeypatch.undo()
+    for report in held:
+        cluster.pass_time(0.5)
+        assert first.take_callbacks() == []
+        send(report)
+    cluster.pass_time(0.5)
+    assert (first.take_callbacks(), second.take_callbacks()) == (["STANDBY"], ["ACTIVE"])
+
+
+def test_registration_reports_that_a_reload_has_dropped_are_repeated(monkeypatch):
+    cluster, first, second = active_and_standby()
+    hold_reports(cluster, monkeypatch)
+    assert (first.unregister(), first.register()) == (CsError.OK, CsError.OK)
+    monkeypatch.undo()
+    cluster.pass_time(0.5)
+    assert first.take_callbacks() == []
+    cluster.reload(PAIR.replace("backup-units = 1", "backup-units = 2"))
+    cluster.pass_time(2)
+    assert (first.take_callbacks(), second.take_callbacks()) == (["ACTIVE"], [])
+
+
+def test_component_that_two_nodes_register_at_once_keeps_its_role_on_only_one(monkeypatch):
+    cluster = Failover(PAIR).start()
+    cluster.pass_time(2)
+    held, send = hold_reports(cluster, monkeypatch)
+    late, early = cluster.component("a", "alpha"), cluster.component("a", "beta")
+    monkeypatch.undo()
+    cluster.pass_time(0.5)
+    assert (late.take_callbacks(), early.take_callbacks()) == ([], ["ACTIVE"])
+    send(*held)
+    cluster.pass_time(0.5)
+    assert (late.take_callbacks(), early.take_callbacks()) == (["ACTIVE"], ["QUIESCED", "CSI_REMOVE"])
+
+
 RAID = """
 safAmfCluster = demo {
     safApp = testamf {

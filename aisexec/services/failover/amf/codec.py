@@ -199,6 +199,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     UnitPresence: lambda m: _Fields(Function.PRESENCE, 0, m.presence, m.unit, 0, _pack_text(m.note)),
     ComponentPresence: lambda m: _Fields(
         Function.PRESENCE,
+        number=m.serial,
         detail=Presence.INSTANTIATED if m.registered else Presence.UNINSTANTIATED,
         unit=m.unit,
         instance=m.component + 1,
@@ -286,7 +287,7 @@ def _decode_done(op: AmfOp, payload: bytes) -> AmfMessage:
 def _decode_presence(op: AmfOp, payload: bytes) -> AmfMessage:
     presence = Presence(op.detail)
     if op.instance:
-        return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED)
+        return ComponentPresence(op.unit, op.instance - 1, presence is Presence.INSTANTIATED, op.number)
     return UnitPresence(op.unit, presence, _unpack_text(payload))
 
 

@@ -230,6 +230,8 @@ class ComponentPresence(NamedTuple):
     unit: int
     component: int
     registered: bool
+    serial: int = 0
+    """Lets the sender recognise its latest report. The table ignores it, and release 1.5.0 sends 0."""
 
 
 class UnitFailed(NamedTuple):

@@ -148,6 +148,9 @@ class CsiAssignments:
 
     def _wanted(self, running: Collection[str]) -> Iterator[tuple[CsiKey, tuple[Csi, HaState]]]:
         table, unit = self._env.host.table, self._env.unit
+        if self._env.host.context.nodeid not in table.hosts(unit):
+            # The scheduler waits only for a unit's hosts before it activates another unit.
+            return
         for instance, assignment in table.unit_assignments[unit.number].items():
             for csi in csis_of(unit, table.cluster.instances[instance]):
                 is_dormant = csi.component.on_demand and assignment.role is not ACTIVE

@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Wa
 from aisexec.services.failover.amf.drivers.environment import Host, Mode, UnitEnvironment
 from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import (
+    ComponentPresence,
     ErrorCleared,
     TroubleReport,
     UnitFailed,
@@ -148,6 +149,8 @@ class UnitRunner:
             if unit.waits_for_conflict:
                 return _wait_for_change()
             self._reporter.confirm_assignments(only_stops=True)
+            if self._reporter.is_changing_hosts:
+                return _wait_for_change()
             if unit.waits_for_excluded:
                 return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         for component in unit.components:
@@ -268,6 +271,8 @@ class UnitRunner:
         unit = self.unit
         if isinstance(report, UnitPresence):
             self._reporter.on_presence_delivered(report.presence)
+        elif isinstance(report, ComponentPresence):
+            self._reporter.on_registration_delivered(report.serial)
         elif isinstance(report, TroubleReport):
             self._reporter.on_trouble_delivered()
         elif isinstance(report, UnitFailed):

@@ -33,6 +33,12 @@ class UnitReporter:
         self._trouble_delay: Alarm | None = None
         self._loop_end: Alarm | None = None
         self._is_trouble_in_flight = self._has_trouble_lasted = False
+        self._last_serial = 0
+        self._registrations: dict[str, int] = {}
+        """The serial number of each component's latest `ComponentPresence`, until that is delivered.
+
+        `reset` keeps these, because the guard does not stop externally started components.
+        """
         self.reset()
 
     def reset(self) -> None:
@@ -52,10 +58,11 @@ class UnitReporter:
         self._confirmed.clear()
         self._presence = None
         registered_on = host.table.units[unit.config.number].registered_on
+        undelivered, self._registrations = self._registrations, {}
         for index, component in enumerate(unit.components):
             running, known = component.name in unit.running, registered_on.get(index) == host.context.nodeid
-            if not unit.controls(component) and running is not known:
-                host.send(ComponentPresence(unit.config.number, index, running))
+            if not unit.controls(component) and (running is not known or component.name in undelivered):
+                self.send_registration(component, registered=running)
         if unit.failure:
             self.send_failure()
         self.on_trouble_delivered()
@@ -107,7 +114,23 @@ class UnitReporter:
     def send_registration(self, component: Component, *, registered: bool) -> None:
         """Report that an externally started component has registered or unregistered."""
         for index in self._indexes(component):
-            self._env.host.send(ComponentPresence(self._unit.config.number, index, registered))
+            self._last_serial = serial = self._last_serial + 1
+            if not self._unit.config.nodeid:
+                self._registrations[component.name] = serial
+            self._env.host.send(ComponentPresence(self._unit.config.number, index, registered, serial))
+
+    def on_registration_delivered(self, serial: int) -> None:
+        """Note that the table has applied one of this node's `ComponentPresence` messages."""
+        self._registrations = {name: one for name, one in self._registrations.items() if one != serial}
+
+    @property
+    def is_changing_hosts(self) -> bool:
+        """True if the unit has no fixed node, and a report in flight may add or remove this node as a host.
+
+        The scheduler waits only for a unit's hosts before it activates another unit. The table may list this
+        node now and yet drop it at the next delivery, so no component may get a role in the meantime.
+        """
+        return bool(self._registrations)
 
     def send_failure(self, *, node_failed: bool = False) -> None:
         """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""
