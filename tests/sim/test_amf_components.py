@@ -10,6 +10,7 @@ import pytest
 from aisexec.icmap import u32
 from aisexec.services.base.programs import Clean, Ended, Held
 from aisexec.services.failover.amf.admin import commands, operations
+from aisexec.services.failover.amf.messages import NodeRunning
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
 from aisexec_tools.sim.cluster.run import run
@@ -196,6 +197,15 @@ def test_component_that_two_nodes_register_at_once_keeps_its_role_on_only_one(mo
     send(*held)
     cluster.pass_time(0.5)
     assert (late.take_callbacks(), early.take_callbacks()) == (["ACTIVE"], ["QUIESCED", "CSI_REMOVE"])
+
+
+def test_registration_that_a_report_of_running_units_has_erased_is_repeated():
+    cluster, _, standby = active_and_standby()
+    engine = cluster.engine("beta")
+    engine._supervisor._report(NodeRunning(engine.status.ring_seq, ()))
+    cluster.node("beta").carry_out()
+    cluster.pass_time(1)
+    assert standby.take_callbacks() == ["CSI_REMOVE", "STANDBY"]
 
 
 RAID = """

@@ -289,9 +289,11 @@ class UnitRunner:
         """Handle the delivery of this node's `NodeRunning` message.
 
         That message resets the unit's presence state in the table, so a running SA-aware unit reports its
-        presence again.
+        presence again. It also erases this node's registrations, which a unit without a fixed node repeats.
         """
         unit = self.unit
+        if not unit.config.nodeid:
+            self._reporter.resend()
         unit.is_unproven = unit.lacks_proof
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
             self._reporter.send_presence(Presence.INSTANTIATED)
