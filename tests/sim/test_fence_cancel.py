@@ -43,6 +43,7 @@ def test_node_that_returns_before_the_device_acts_stays_on(agent, expected):
 def test_node_whose_fence_is_cancelled_before_the_status_is_powered_on():
     keys = {**device_keys({"pdu": "fence_apc action=reboot"}, "pdu"), "amf.fence_required": text("no")}
     cluster = cut_off_alpha(keys, delay=0.2)
+    cluster.pass_time(0.1)  # the guard starts the agent
     cluster.fence_devices.delay = 30.0  # only the status is slow, so the lease expires first
     assert cluster.runs("web", "beta")
     assert (actions(cluster), fencing_of(cluster).progress(1)) == (["off"], "")
@@ -62,6 +63,7 @@ def test_node_that_an_operator_has_confirmed_off_stays_off():
 def half_fenced():
     """Return a cluster in which beta has switched off one of alpha's two power supplies."""
     cluster = cut_off_alpha(levels("pdu_a + pdu_b"), delay=0.2)
+    cluster.pass_time(0.1)  # the guard starts the agent
     cluster.fence_devices.unreachable = {"b"}
     assert cluster.wait(lambda: "failed so far" in fencing_of(cluster).progress(1), 10)
     assert actions(cluster) == ["off"]
