@@ -284,12 +284,15 @@ class FileSystem(Resource):
             self._retry(context, covered)
         elif entry is not None and (child := inner(event.table, entry)) is not None:
             self._retry(context, f"{child.directory} is mounted in {self.directory}")
+        elif entry is None and (
+            other := next((one for one in event.table if one.device == self.device), None)
+        ):
+            # This comes before the users, because systemd copies such a mount into many namespaces.
+            self._retry(context, f"{self.source} is also mounted on {other.directory}")
         elif event.users:
             self._retry(context, f"{self.directory} is used by {event.users}")
         elif entry is None:
-            other = next((one.directory for one in event.table if one.device == self.device), "")
-            where = f"is also mounted on {other}" if other else "is still in use by the kernel"
-            self._retry(context, event.problem or f"{self.source} {where}")
+            self._retry(context, event.problem or f"{self.source} is still in use by the kernel")
         else:
             self._retry(context, f"{self.directory} cannot be unmounted: {event.problem or 'it is busy'}")
 

@@ -129,6 +129,7 @@ def test_disk_is_not_released_while_a_copy_of_its_mount_exists(machine, copy):
     machine.path(export).mkdir()
     if copy == "bind mount":
         machine.call("mount", "--bind", machine.place, export)
+        copy_of_both = machine.sleeper("unshare", "--mount", "sleep", "1000")
         why = f"is also mounted on {export}"
     else:
         container = machine.sleeper("unshare", "--mount", "sleep", "1000")
@@ -137,6 +138,7 @@ def test_disk_is_not_released_while_a_copy_of_its_mount_exists(machine, copy):
     while why not in problem:  # on a slow machine, the first attempt can time out
         problem = machine.guard.expect(StopFailed).problem
     if copy == "bind mount":
+        copy_of_both.kill()
         machine.call("umount", export)
     else:
         assert container.is_alive, "it has no file there"
