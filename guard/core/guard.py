@@ -174,6 +174,8 @@ class Guard:
         if self._must_advance or (self._requests.queue and self.mode is not Mode.FROZEN):
             return self.context.now
         when = min(self.context.next_deadline, self._expire_at, self._alive_at)
+        if self._upgrade is not None and self._upgrade.check_at > self.context.now:
+            when = min(when, self._upgrade.check_at)
         if self._has_executive:
             return when if self._is_exiting else min(when, self._stops.retry_at)
         return min(when, until) if (until := self._handover.waits_until) > self.context.now else when
@@ -216,8 +218,11 @@ class Guard:
                 self._report_stop()
         assert not context.events, "a release is answered only by a later event"
         requests.resume()
-        if is_tick and self._upgrade is not None and not context.effects:  # their answers would be lost
-            self._advance_upgrade(self._upgrade)
+        if is_tick and self._upgrade is not None:
+            if context.effects:  # an upgrade would lose their answers, so it waits for the next tick
+                self._must_advance = True
+            else:
+                self._advance_upgrade(self._upgrade)
         effects, context.effects = context.effects, []
         if context.is_dirty:
             context.is_dirty = False

@@ -1,11 +1,11 @@
 """Tests of states that the scripts for the fake and the real kernel do not reach."""
 
 from aisexec_guard.core import upgrade
-from aisexec_guard.core.effects import Reexecute, Spawn
+from aisexec_guard.core.effects import Observe, Reexecute, Spawn
 from aisexec_guard.core.events import Emptied, Executed, Exited, ReexecuteFailed, Tick
 from aisexec_guard.core.guard import Guard
 from aisexec_guard.kernel import cgroups
-from aisexec_guard.protocol import Lease, Upgrade
+from aisexec_guard.protocol import Lease, Upgrade, Watch
 
 
 def test_plans_that_wait_for_each_other_do_not_block_the_stop():
@@ -36,3 +36,24 @@ def test_upgrade_is_tried_again_if_the_kernel_layer_was_busy():
         effects = [tick(event, now) for event in (Executed(check), Exited(check, 0), Emptied(check))]
         assert [type(one) for one in effects[-1]] == [Reexecute]
         assert tick(ReexecuteFailed(""), now) == []
+
+
+def test_slow_check_of_an_upgrade_is_repeated_without_another_event():
+    guard = Guard("1")
+    guard.handle(Lease(3600.0), 0.0)
+    guard.handle(Upgrade(["new"], "2", ""), 0.0)
+    check = next(one.resource for one in guard.handle(Tick(), 0.0) if isinstance(one, Spawn))
+    late = 2 * upgrade.START_TIME_MAX
+    for event in (Executed(check), Exited(check, 0), Emptied(check), Tick()):
+        assert Reexecute not in map(type, guard.handle(event, late))
+    assert guard.wake_at == late + upgrade.RETRY_DELAY
+    assert Spawn in map(type, guard.handle(Tick(), guard.wake_at))
+
+
+def test_upgrade_that_yields_to_a_request_begins_without_another_event():
+    guard = Guard("1")
+    for event in (Lease(3600.0), Upgrade(["new"], "2", ""), Watch(1, "other", 4711, 0)):
+        guard.handle(event, 0.0)
+    assert [type(one) for one in guard.handle(Tick(), 0.0)] == [Observe]
+    assert guard.wake_at == 0.0
+    assert Spawn in map(type, guard.handle(Tick(), 0.0))

@@ -62,9 +62,11 @@ def test_guard_and_parent_run_the_new_program_and_keep_everything(guard, tmp_pat
     pid = int(guard.call(Run, "db", daemon, {}, ["touch", str(stopped)], TIMEOUT, answer=Ran).output)
     check = guard.request(Run, "db", ["sh", "-c", script], {}, [], 1000.0, False)
     with subprocess.Popen(["sleep", "1000"]) as foreign:
-        watch, before = guard.request(Watch, "other", foreign.pid, 0), guard.pid
-        upgrade(guard, new)
-        foreign.kill()
+        try:
+            watch, before = guard.request(Watch, "other", foreign.pid, 0), guard.pid
+            upgrade(guard, new)
+        finally:
+            foreign.kill()
     assert guard.expect(Ended).number == watch
     assert (guard.pid, arguments(before)[: len(new)]) == (before, new)
     wait_until(lambda: arguments(guard.process.pid)[: len(new)] == new, TIMEOUT, "the parent has upgraded")
