@@ -1,22 +1,22 @@
 """The types of the health model, which the daemon computes and its clients display.
 
 aisexec.services.failover.amf.health holds the rules for services and nodes. The verdict on the whole cluster
-is derived here, because a client receives the services in several pages. Reasons and next steps are
-sentences.
+is derived here, because a client receives the services in several pages. Reasons are sentences, and
+next steps are data (aisexec_ipc.steps).
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Any, Final, Self
 
 from aisexec_ipc.state_keys import describe_wait
-
-NAMED_MAX: Final = 3
-"""The most services or nodes that one sentence names."""
+from aisexec_ipc.steps import NAMED_MAX as NAMED_MAX
+from aisexec_ipc.steps import NO_ADVICE, Advice
+from aisexec_ipc.steps import abbreviate as abbreviate
 
 READ_ATTEMPTS_MAX: Final = 5
 """How often a client starts to read the pages before it gives up on a cluster that keeps changing."""
@@ -87,28 +87,44 @@ class _Record:
         return {key: _plain(value) for key, value in vars(self).items()}
 
 
+@dataclass(frozen=True)
+class _Advised(_Record):
+    """A record whose fields `next_step` and `may_lose_data` follow from its `advice`, if it has any.
+
+    A daemon before release 1.6.0 sends only those two fields.
+    """
+
+    advice: Advice = field(default=NO_ADVICE, kw_only=True)
+    """What an operator should do."""
+
+    def __post_init__(self) -> None:
+        if self.advice:
+            vars(self).update(next_step=self.advice.text, may_lose_data=self.advice.may_lose_data)
+
+
 def _plain(value: object) -> object:
     if isinstance(value, tuple):
         return [_plain(one) for one in value]
-    if isinstance(value, _Record):
+    if isinstance(value, _Record | Advice):
         return value.as_json()
     return value.value if isinstance(value, StrEnum) else value
 
 
 def _fields(kind: Any, data: Mapping[str, Any], **typed: Any) -> dict[str, Any]:
     """Return the arguments for a record, without the members that a later release has added."""
-    return {key: value for key, value in data.items() if key in kind.__dataclass_fields__} | typed
+    known = {key: value for key, value in data.items() if key in kind.__dataclass_fields__}
+    return known | typed | {"advice": Advice.from_json(data.get("advice"))}
 
 
 @dataclass(frozen=True)
-class ServiceHealth(_Record):
+class ServiceHealth(_Advised):
     """The health of one service."""
 
     name: str
     state: Health
     reason: str = ""
     next_step: str = ""
-    """What an operator should do, or an empty string if there is nothing to do."""
+    """The text of `advice`, or an empty string if there is nothing to do."""
     may_lose_data: bool = False
     """True if following `next_step` can lose data. Its text says so, too."""
     since: float | None = None
@@ -128,7 +144,7 @@ class ServiceHealth(_Record):
 
 
 @dataclass(frozen=True)
-class NodeHealth(_Record):
+class NodeHealth(_Advised):
     """The health of one node, whether or not it hosts services."""
 
     name: str
@@ -156,7 +172,7 @@ class NodeHealth(_Record):
 
 
 @dataclass(frozen=True)
-class DurableHealth(_Record):
+class DurableHealth(_Advised):
     """The health of durable state on this node. It is STOPPED without a quorum provider."""
 
     state: Health
@@ -168,6 +184,22 @@ class DurableHealth(_Record):
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return the record that `as_json` has described."""
         return cls(**_fields(cls, data, state=Health(data["state"])))
+
+
+@dataclass(frozen=True)
+class Problem(_Advised):
+    """Something that the cluster waits for, or that would hold up a failover. It degrades the cluster."""
+
+    summary: str
+    """A few words for the cluster's summary."""
+    reason: str
+    next_step: str = ""
+    may_lose_data: bool = False
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
+        """Return the record that `as_json` has described."""
+        return cls(**_fields(cls, data))
 
 
 @dataclass(frozen=True)
@@ -183,10 +215,12 @@ class ClusterHealth(_Record):
     services: tuple[ServiceHealth, ...] = ()
     durable: DurableHealth = DurableHealth(Health.HEALTHY)
     warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
+    """The problems that belong to no single service or node, the most urgent first."""
 
     @property
     def state(self) -> Health:
-        """The worst state of any service. An absent node or blocked durable state degrades the cluster."""
+        """The worst state of any service. Any other problem, such as an absent node, degrades the cluster."""
         states = {Health.HEALTHY if self.quorate else Health.UNKNOWN, *(one.state for one in self.services)}
         if self._other_problems():
             states.add(Health.DEGRADED)
@@ -219,6 +253,7 @@ class ClusterHealth(_Record):
                 groups.setdefault("cannot be fenced", []).append(node.name)
         problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
         is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
+        problems += dict.fromkeys(one.summary for one in self.problems)
         return problems + [f"durable state: {self.durable.state}"] * is_impaired
 
     def as_json(self) -> dict[str, Any]:
@@ -237,6 +272,7 @@ class ClusterHealth(_Record):
             tuple(map(ServiceHealth.from_json, data["services"])),
             DurableHealth.from_json(data["durable"]),
             tuple(data["warnings"]),
+            tuple(map(Problem.from_json, data.get("problems", ()))),
         )
 
 
@@ -256,12 +292,6 @@ def read_pages(request: Callable[[int], bytes], *, services: bool = True) -> Clu
         if page["version"] == first["version"]:
             return ClusterHealth.from_json(first["health"])
     return None
-
-
-def abbreviate(names: Sequence[str]) -> str:
-    """Join the first NAMED_MAX names and count the rest, as in "a, b, c and 2 more"."""
-    more = len(names) - NAMED_MAX
-    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def durable_health(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import click
 
+from aisexec_ipc.health import Problem
 from aisexec_tools.aisctl import output
 from aisexec_tools.amf.status import ago
 from aisexec_tools.common.health import (
@@ -78,6 +79,7 @@ def status_lines(health: ClusterHealth, now: float) -> list[Line]:
     head = f"{health.name}: {health.summary} ({members}, seen from {health.here})"
     lines = [Line(output.cell(head), health.state.value)]
     lines += [Line(output.cell(f"Warning: {warning}"), "degraded") for warning in health.warnings]
+    lines += [line for problem in health.problems for line in advice_lines(problem)]
     if health.quorate and health.durable.state.exit_status:
         lines += advice_lines(health.durable)
     return [*lines, Line(""), *service_lines(health.services, now), Line(""), *node_lines(health.nodes)]
@@ -119,7 +121,9 @@ def _explained(
             yield from advice_lines(one, "    ")
 
 
-def advice_lines(subject: ServiceHealth | NodeHealth | DurableHealth, indent: str = "") -> Iterator[Line]:
+def advice_lines(
+    subject: ServiceHealth | NodeHealth | DurableHealth | Problem, indent: str = ""
+) -> Iterator[Line]:
     """Yield the reason for a state and the next step, if there are any."""
     if subject.reason:
         yield Line(indent + output.cell(subject.reason))
