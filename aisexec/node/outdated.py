@@ -14,7 +14,7 @@ from aisexec.services.base.messages import CFG_KILL_NODE, CfgKillNode, ExecHeade
 from aisexec.services.corosync.cfg.engine import KILL_NODE, Cfg
 from aisexec.version import OLDEST_PEER, VERSION
 
-ADVICE: Final = f"upgrade it to {OLDEST_PEER} first, or stop all nodes and upgrade them together"
+ADVICE: Final = f"upgrade through {OLDEST_PEER}, or with all nodes stopped"
 
 
 def stays(*, peer_serves: bool, we_serve: bool, came_along: int, members: int) -> bool:

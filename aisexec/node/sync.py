@@ -5,7 +5,7 @@ through the union of the lists in order. A member sends a barrier when it has se
 services of the current round, or at once if it lacks them. When all barriers are delivered, these services
 are activated in order of id, on every member at the same point in the total order.
 
-Corosync and release 1.4.0 run a round for each service. Without them, services share rounds (ROUND_STARTS).
+Corosync runs a round for each service. Without it, services share rounds (ROUND_STARTS).
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from aisexec.services.base.messages import (
     BARRIER,
     EXEC_HEADER,
     HAS_CHARTERS,
+    PROTOCOL_LEVEL,
     SERVICE_BUILD,
     Barrier,
     ExecHeader,
@@ -32,7 +33,6 @@ from aisexec.services.base.messages import (
 )
 from aisexec.services.base.service import Service
 from aisexec.services.base.timers import Alarm
-from aisexec.services.configuration.definitions.messages import SERVICE as DEFINITIONS
 from aisexec.services.corosync.cpg.joinlist import SERVICE as CPG
 from aisexec.services.data.ckpt.messages import SERVICE as CKPT
 from aisexec.services.ledger.facts import SERVICE as LEDGER
@@ -102,7 +102,9 @@ class Sync(SyncState):
         self.aisexec_members: frozenset[int] = frozenset()
         """The members that run aisexec and not corosync, according to their service lists."""
         self.previous_release: frozenset[int] = frozenset()
-        """Those of them that run release 1.4.0."""
+        """Those of them that run release 1.5.0."""
+        self._outdated: frozenset[int] = frozenset()
+        """Those of them that run a still older release."""
         self.serving: frozenset[int] = frozenset()
         """The members that already served clients, and so have the cluster's state. Corosync nodes count."""
         self.came_along: frozenset[int] = frozenset()
@@ -159,7 +161,7 @@ class Sync(SyncState):
         self._barrier = BARRIER.pack(Barrier(ExecHeader(SyncMessage.BARRIER, BARRIER.size), change.ring_id))
         self._members = change.members
         self._received = set()
-        self.aisexec_members = self.previous_release = self.serving = frozenset()
+        self.aisexec_members = self.previous_release = self._outdated = self.serving = frozenset()
         self._members_by_service = {}
         self._state = State.BUILDING
         self.came_along = self._transitional & set(change.members)
@@ -217,21 +219,21 @@ class Sync(SyncState):
                 self._host.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
                 continue
             self._members_by_service[number] = self._members_by_service.get(number, frozenset()) | {nodeid}
-        arriving = False
-        if build.service_list[-len(AISEXEC_MARK) :] == AISEXEC_MARK:
+        level, charters, arriving, *mark = build.service_list[-len(AISEXEC_MARK) - 3 :]
+        is_aisexec = tuple(mark) == AISEXEC_MARK
+        if is_aisexec:
             self.aisexec_members |= {nodeid}
-            arriving = build.service_list[-len(AISEXEC_MARK) - 1] == ARRIVING
-            if build.service_list[-len(AISEXEC_MARK) - 2] != HAS_CHARTERS:
+            if charters != HAS_CHARTERS:
+                self._outdated |= {nodeid}
+            elif level < PROTOCOL_LEVEL:
                 self.previous_release |= {nodeid}
-        if not arriving:
+        if not (is_aisexec and arriving == ARRIVING):
             self.serving |= {nodeid}
         if not self._all_received(nodeid):
             return
-        # Every node since 1.4.0 has the definitions service. The ledger would not do for this check, because
-        # a node without a quorum provider lacks it.
-        if outdated := self.aisexec_members - self.members_with(DEFINITIONS):
+        if self._outdated:
             self._abort()  # no member completes this ring, because our barriers are never sent
-            for member in sorted(outdated):
+            for member in sorted(self._outdated):
                 self._host.refuse_outdated(member)
         else:
             self._rounds = self._plan_rounds()
@@ -239,7 +241,7 @@ class Sync(SyncState):
 
     def _plan_rounds(self) -> list[list[Service]]:
         """Divide the services into rounds. All members get the same rounds from the same service lists."""
-        are_shared = self.all_run_aisexec and not self.previous_release
+        are_shared = self.all_run_aisexec
         numbers = sorted({*self._own, *self._members_by_service})
         rounds = groupby(numbers, lambda number: bisect_right(ROUND_STARTS, number) if are_shared else number)
         return [[self._own[number] for number in group if number in self._own] for _, group in rounds]
@@ -295,7 +297,7 @@ class Sync(SyncState):
         assert self._ring_id is not None
         numbers = tuple(self._own)
         header = ExecHeader(SyncMessage.SERVICE_BUILD, SERVICE_BUILD.size)
-        about_us = HAS_CHARTERS, 0 if self._host.ready else ARRIVING, *AISEXEC_MARK
+        about_us = PROTOCOL_LEVEL, HAS_CHARTERS, 0 if self._host.ready else ARRIVING, *AISEXEC_MARK
         unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(about_us))
         build = ServiceBuild(header, self._ring_id, len(numbers), (*numbers, *unused, *about_us))
         return self._host.multicast_sync(SERVICE_BUILD.pack(build))

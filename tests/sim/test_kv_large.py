@@ -3,12 +3,9 @@
 import pytest
 
 from aisexec.journal.recovery import recover
-from aisexec.node import context
-from aisexec.services.data.kv import persistence, records, replica
+from aisexec.services.data.kv import persistence, records
 from aisexec.services.data.kv.store import Store
-from aisexec_ipc import kv
 from aisexec_tools.sim.cluster.history import Violation
-from aisexec_tools.sim.services.kv.recorded import observed
 from tests.sim.test_kv_faults import THREE, TWO, checked, client, each, reads, simulate
 
 pytestmark = pytest.mark.tier("ci")
@@ -70,17 +67,3 @@ def test_checkers_notice_a_history_that_is_not_replayed(monkeypatch):
     monkeypatch.setattr(Store, "replay", lambda self, event: None)
     with pytest.raises(Violation):
         checked(simulate(RESTART))
-
-
-def test_store_that_is_too_large_for_a_joining_node_of_140_refuses_writes_and_says_why(monkeypatch):
-    lines = []
-    monkeypatch.setattr(context.ServiceContext, "log", lambda self, level, text: lines.append(text))
-    monkeypatch.setattr(replica, "LIMITS_OF_140", replica.LIMITS_OF_140._replace(size=100))
-    third = property(lambda self: frozenset(self.members) & {3})
-    monkeypatch.setattr(context.ServiceContext, "previous_release", third)
-    plan = THREE + client(1, 1, "put a 0") + "2 leave 3\n6 start 3\n" + client(4, 1, "put a 200")
-    simulation = simulate(plan + "heal 9\n" + client(9, 3, "put b 0", "delete a b", "read"))
-    result = simulation.run()
-    calls = observed(result.history).calls[1:]
-    assert [call.error for call in calls] == [None, *[kv.Error.NO_SPACE] * 2, *[None] * 3]
-    assert any(line.endswith("Upgrade or stop the nodes that run it: 3") for line in lines)

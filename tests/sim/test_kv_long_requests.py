@@ -1,4 +1,4 @@
-"""Writes that exceed one message between nodes, while the ring changes and beside release 1.4.0."""
+"""Writes that exceed one message between nodes, while the ring changes."""
 
 from __future__ import annotations
 
@@ -76,13 +76,3 @@ def test_sender_that_fails_halfway_leaves_nothing_and_gets_long_values_when_it_r
     assert cluster.wait(lambda: b"2" in store_of(cluster, 1).replica.store.entries, 30.0)
     cluster.clients[1] = cluster.admit(cluster.nodes[1], 4001, kv.SERVICE_NAME, StoreClient)
     assert values(cluster, 1) == {b"2": VALUE}
-
-
-def test_old_limit_holds_beside_release_140(cluster):
-    cluster.nodes[1].executive.sync.previous_release = frozenset({3})
-    fitting = VALUE[: kv.MESSAGE_BYTES_MAX - 21]
-    send(cluster, 1, kv.Put(b"1", fitting + b"x"))
-    assert result(cluster, 1) == kv.Failure(kv.Error.TOO_LARGE_FOR_MEMBER)
-    send(cluster, 1, kv.Put(b"2", fitting))
-    assert isinstance(result(cluster, 1), kv.Found)
-    assert values(cluster, 3) == {b"2": fitting}

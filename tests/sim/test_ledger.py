@@ -113,7 +113,16 @@ def test_damaged_ledger_file_is_replaced_from_the_other_nodes():
 
 
 def test_cluster_publishes_its_protocol_level():
-    assert ledger(running(), "beta").context.map.number(LEVEL_KEY) == 2
+    cluster = running()
+    assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == 3
+    node = cluster.node("alpha")
+    for is_previous, level in (True, 2), (False, 3):
+        node.is_previous_release = is_previous
+        node.end("crash")
+        node.start()
+        cluster.pass_time(10.0)
+        assert ledger(cluster, "beta").context.map.number(LEVEL_KEY) == level
+        assert bool(ledger(cluster, "alpha").context.previous_release) is is_previous
 
 
 def test_cron_job_runs_on_the_survivor_of_two_nodes_after_fencing():

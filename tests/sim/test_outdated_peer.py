@@ -1,24 +1,26 @@
-"""Tests the version check of synchronisation, with a node that sends the service list of release 1.3.4."""
+"""Tests the version check of synchronisation, with a node that sends the service list of release 1.4.0."""
 
 from dataclasses import replace
 from unittest.mock import patch
 
 from aisexec.node import outdated
-from aisexec.node.sync import Sync
-from aisexec.services.configuration.definitions.engine import Definitions
-from aisexec.services.ledger.engine import Ledger
+from aisexec_tools.sim.cluster.releases import LEVEL_AT, without_words
+from aisexec_tools.sim.cluster.watched import WatchedExecutive
 from tests.harness.failover import Failover
 
 WEB = "service web {\n    run = /usr/sbin/nginx\n}\n"
 
 
-def start_as_old_release(node):
-    def sync(host, services):
-        made = Sync(host, [one for one in services if one.id not in (Definitions.id, Ledger.id)])
-        made.members_with = lambda service: made.aisexec_members  # that release has no such check
-        return made
+class OldExecutive(WatchedExecutive):
+    def multicast_sync(self, message):
+        return super().multicast_sync(without_words(message, range(LEVEL_AT, LEVEL_AT + 2)))
 
-    with patch("aisexec.node.executive.Sync", sync):
+    def refuse_outdated(self, nodeid):
+        """That release does not refuse its own kind."""
+
+
+def start_as_old_release(node):
+    with patch("aisexec_tools.sim.cluster.node.WatchedExecutive", OldExecutive):
         node.start()
 
 

@@ -6,7 +6,7 @@ origin multicasts its whole state. The service defines the entries and how they 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Final, Generic, NamedTuple, TypeVar
 
 from aisexec.services.base.messages import EXEC_HEADER, ExecHeader
@@ -134,14 +134,6 @@ class Exchange(Generic[E]):
         if state.ring_seq == self._own.ring_seq:
             self._states.setdefault(nodeid, state)
             self._received.setdefault(state.origin, []).extend(entries)
-
-    def prefer(self, current: Set[int]) -> None:
-        """Raise the epochs of the members whose state is known to be current above those of all others."""
-        own = {n: state for n, state in self._states.items() if n in current}
-        others = max((state.quorate_ring for n, state in self._states.items() if n not in own), default=0)
-        behind = others - max((state.quorate_ring for state in own.values()), default=0)
-        for nodeid, state in own.items() if behind >= 0 else ():
-            self._states[nodeid] = state._replace(quorate_ring=state.quorate_ring + behind + 1)
 
     def _origins(self) -> dict[Origin, list[int]]:
         found: dict[Origin, list[int]] = {}

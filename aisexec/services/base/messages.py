@@ -94,7 +94,9 @@ the 1 means that the sender checks its configuration file before a reload.
 ARRIVING: Final = 1
 """Value of the word before AISEXEC_MARK while the sender is still starting and serves no clients; else 0."""
 HAS_CHARTERS: Final = 1
-"""Value of the word before that one if the sender's ledger has charters. Release 1.4.0 sends 0."""
+"""Value of the word before that one. Releases before 1.5.0 send 0, and are refused."""
+PROTOCOL_LEVEL: Final = 3
+"""Value of the word before HAS_CHARTERS. Release 1.5.0, which is at level 2, sends 0 and does not read it."""
 BARRIER = Layout(Barrier, align=8)
 
 # cmap, service 0.

@@ -35,5 +35,4 @@ The other modules collect the facts and carry out the decisions:
     storage       writing that file
     fences        which nodes to fence, and when
     explanations  the decision in words, and forecasts
-    release_140   the messages that a member of release 1.4.0 needs
 """

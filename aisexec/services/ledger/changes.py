@@ -30,7 +30,7 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
     voters = next((one for one in _voters(facts) if one.is_majority(members, with_device=has_vote)), None)
     if voters is None:
         return None
-    wishes, charters = facts.ring.peers.values(), facts.memory.charters
+    wishes, charters = facts.ring.wishes, facts.memory.charters
     takeover = reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE
     charter = Charter(
         voters,
@@ -54,7 +54,7 @@ def _voters(facts: Facts) -> Iterator[Voters]:
     charters of the term agree on it.
     """
     ring, charters = facts.ring, facts.memory.charters
-    wished = {wish.voters for wish in ring.peers.values()}
+    wished = {wish.voters for wish in ring.wishes}
     if expected := max(one.expected_nodes for one in ring.statuses.values()):
         # Without a nodelist, the voters are the nodes seen so far. The absent ones are dropped once the ring
         # alone has the expected number of nodes.
@@ -71,8 +71,7 @@ def next_change(facts: Facts, decision: Decision) -> Charters | None:
         return None
     if wanted not in charters.each:
         return charters.with_charters([wanted]) if len(charters.each) < CHARTERS_MAX else None
-    # A member of release 1.4.0 stores no charter, so `is_doubted` stays set until it has been upgraded.
-    committed = Charters((wanted,), is_doubted=facts.ring.statuses.keys() != facts.ring.peers.keys())
+    committed = Charters((wanted,))
     if committed == charters or not may_commit(facts, decision, wanted):
         return None
     return committed if is_stored(facts) and is_obeyed(facts, wanted) else None
@@ -100,13 +99,13 @@ def covers(charters: Charters, disks: Set[int]) -> bool:
 def is_stored(facts: Facts) -> bool:
     """Return True if every member has synced the current set of charters to its disk."""
     ring = facts.ring
-    return all(ring.statuses[nodeid].stored == ring.changes for nodeid in ring.peers)
+    return all(one.stored == ring.changes for one in ring.statuses.values())
 
 
 def is_obeyed(facts: Facts, wanted: Charter) -> bool:
     """Return True if every member has reported that it holds only what `wanted` allows."""
     position = facts.memory.charters.each.index(wanted)
-    return all(position in facts.ring.statuses[nodeid].obeys for nodeid in facts.ring.peers)
+    return all(position in one.obeys for one in facts.ring.statuses.values())
 
 
 def obeyed_at(facts: Facts, charter: Charter) -> float:

@@ -27,7 +27,7 @@ from aisexec.services.ledger.facts import (
 )
 
 FUNCTION: Final = 7
-"""The function number of all current ledger messages. The lower numbers belong to release 1.4.0."""
+"""The function number of all ledger messages. The lower numbers are retired."""
 
 FILE_FORMAT: Final = 2
 
@@ -43,15 +43,11 @@ SECONDS_MAX: Final = 2.0**40
 _INVALID: Final = (LookupError, TypeError, ValueError, AttributeError, RecursionError)
 
 
-def with_header(function: int, body: bytes) -> bytes:
-    """Return the body with the executive header for this ledger function."""
-    return EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, function), EXEC_HEADER.size + len(body))) + body
-
-
 def encode(ring_seq: int, message: LedgerMessage) -> bytes:
     """Encode a message. Receivers apply it only in the ring with this sequence number."""
     body = json.dumps(plain(message), separators=(",", ":")).encode()
-    return with_header(FUNCTION, _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body)
+    header = EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, FUNCTION), MESSAGE_SIZE + len(body)))
+    return header + _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body
 
 
 def decode(data: bytes) -> tuple[int, LedgerMessage]:
@@ -69,10 +65,7 @@ def _decode(kind: int, body: bytes) -> LedgerMessage:
     if isinstance(message, Change):
         _check(message.charters)
     if isinstance(message, Hello | Status):
-        wish = (message if isinstance(message, Status) else message.status).wish
-        # Without a wish the set is empty, and `_check` rejects it. Only members of release 1.4.0 have no
-        # wish, and they never send `Hello` or `Status`.
-        _check(Charters((wish,) if wish else ()))
+        _check(Charters(((message if isinstance(message, Status) else message.status).wish,)))
     if isinstance(message, Hello | BeginTerm):
         _check_memory(message.memory)
     if isinstance(message, ConfirmOff):

@@ -167,7 +167,7 @@ def is_sole(charters: Charters, clear: Use, settled: Use) -> bool:
 
 def requires_fence(facts: Facts) -> bool:
     """Return True if a charter or any member's configuration requires fencing."""
-    return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.peers.values()))
+    return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.wishes))
 
 
 def judge(facts: Facts, wait: Wait) -> Absence:

@@ -39,7 +39,6 @@ from aisexec.services.ledger.facts import (
     Wait,
 )
 from aisexec.services.ledger.fences import Fences
-from aisexec.services.ledger.release_140 import Release140
 from aisexec.totem.types import LOG_NOTICE, Configuration, RingId
 
 RELOADING_KEY: Final = "config.reload_in_progress"
@@ -67,7 +66,6 @@ class Ledger(Service):
         self.decision = Decision(lease=self._wish.lease_ms / 1000)
         self.fences = Fences(monitor, facts, self._send, self._update)
         self.explain = Explanations(context, facts, self.fences)
-        self.release_140 = Release140(context, facts, self._on_delivered)
         self.clients_stop_at = -inf
         """The time until which clients on any node, even an absent one, may use locks they have lost.
 
@@ -102,10 +100,10 @@ class Ledger(Service):
     def all_report(self, members: Set[int]) -> bool:
         """Rule REPORT: return True if all these members report the resources that they hold.
 
-        Members of release 1.4.0 send no reports. Such a member is assumed to hold whatever the lock table and
-        AMF's table list for it.
+        A member without a quorum provider has no ledger, and sends no reports. Such a member is assumed to
+        hold whatever the lock table and AMF's table list for it.
         """
-        return members <= self.facts.ring.peers.keys()
+        return members <= self.members
 
     def set_services(self, services: Services) -> None:
         """Store AMF's current information, and decide again if it has changed."""
@@ -119,7 +117,7 @@ class Ledger(Service):
         The service that manages these resources calls this when it delivers the member's leave message.
         """
         left = self.facts.ring.left
-        left[nodeid] = left.get(nodeid, Use.NONE) | self.release_140.given_up(nodeid, use)
+        left[nodeid] = left.get(nodeid, Use.NONE) | use
 
     def wait_for_clients(self, until: float) -> None:
         """Record that clients may use their lost locks until `until`, but at most for `STOPPING` seconds."""
@@ -183,10 +181,8 @@ class Ledger(Service):
         facts, fences = self.facts, self.fences
         waits = self._waits_after_ring(self._ended_at if self._is_broken else self.context.now)
         memory = facts.memory._replace(waits=waits, escorts=())
-        # `Memory` does not record the terms of the 1.4.0 protocol, so a mixed ring allows no handover.
-        is_complete = memory.term != NO_TERM and not self.release_140.is_needed
         facts.ring, self._is_broken, self._unsent = Ring(), True, []  # no later message changes the term
-        if not (is_complete and terms.stays_witness(memory.charters, has_left_others)):
+        if memory.term == NO_TERM or not terms.stays_witness(memory.charters, has_left_others):
             return None
         restarting = tuple(one.nodeid for one in waits if fences.is_restarting(one.nodeid))
         off, lost_at = tuple(sorted(fences.confirmed_off)), tuple(sorted(fences.lost_at.items()))
@@ -246,15 +242,12 @@ class Ledger(Service):
             self._send(status)
         self._coordinate(decision)
         due = [decision.expires_at, self.fences.update(decision), *self._obeyed_at()]
-        off = self.fences.confirmed_off
-        for data in self.release_140.update(decision, status, off, is_synced=self._storage.is_synced):
-            self._submit(data)
         if self._timer is not None:
             self._timer.cancel()
         at = min((time for time in due if context.now < time < inf), default=None)
         self._timer = None if at is None else context.call_later(at - context.now + 1e-6, self._update)
         self.explain.publish(decision)
-        self._announce(self.release_140.adjusted(decision))
+        self._announce(decision)
 
     def _announce(self, decision: Decision) -> None:
         if decision != self.decision:
@@ -268,6 +261,7 @@ class Ledger(Service):
 
     def _status(self) -> Status:
         facts, options = self.facts, self.context.options
+        assert facts.wish is not None
         status = Status(
             facts.wish,
             0 if options.addresses else options.quorum.expected_votes,
@@ -298,7 +292,7 @@ class Ledger(Service):
         facts, ring, now = self.facts, self.facts.ring, self.context.now
         if self._is_proposing or self._is_broken or not ring.is_synchronised:
             return
-        if facts.nodeid != min(ring.peers, default=None):
+        if facts.nodeid != min(ring.statuses, default=None):
             return
         message: LedgerMessage | None
         if not ring.has_term:
@@ -317,13 +311,8 @@ class Ledger(Service):
     # Messages.
 
     def _send(self, message: LedgerMessage) -> None:
-        if self.facts.ring.is_synchronised:
-            for data in self.release_140.translated(message):
-                self._submit(data)
-
-    def _submit(self, data: bytes) -> None:
-        if not self._is_broken:
-            self._unsent.append(data)
+        if self.facts.ring.is_synchronised and not self._is_broken:
+            self._unsent.append(codec.encode(self.facts.ring.seq, message))
             self.on_token_passed()
 
     @property
@@ -337,12 +326,10 @@ class Ledger(Service):
             self.context.want_token()
 
     def messages(self) -> Mapping[int, Message]:
-        return {**self.release_140.messages(), codec.FUNCTION: Message(self._on_message, codec.MESSAGE_SIZE)}
+        return {codec.FUNCTION: Message(self._on_message, codec.MESSAGE_SIZE)}
 
     def _on_message(self, sender: int, data: bytes) -> None:
-        self._on_delivered(sender, *codec.decode(data))
-
-    def _on_delivered(self, sender: int, ring_seq: int, message: LedgerMessage | None) -> None:
+        ring_seq, message = codec.decode(data)
         facts, ring = self.facts, self.facts.ring
         if isinstance(message, Hello):
             # The hello says how long clients may still use locks that they have lost. Every member records
@@ -351,15 +338,14 @@ class Ledger(Service):
         if ring_seq != ring.seq or sender not in ring.members:
             return
         if isinstance(message, BeginTerm | EndTerm | Change):
-            if sender != min(ring.peers, default=None):
+            if sender != min(ring.statuses, default=None):
                 return
             self._is_proposing = False
         match message:
             case Hello(status, memory) if not ring.is_synchronised:
                 ring.statuses[sender] = status
                 self._record_times(sender, status.times)
-                if status.wish is not None:
-                    ring.memories[sender] = memory.shifted(self.context.now)
+                ring.memories[sender] = memory.shifted(self.context.now)
             case Status() if sender in ring.statuses:
                 ring.statuses[sender] = message
                 self._record_times(sender, message.times)
@@ -433,7 +419,7 @@ class Ledger(Service):
         facts.memory, self._unsent = facts.memory._replace(escorts=escorts), []
         self.fences.on_configuration(change)
         # Subscribers are not notified, because each service stops acting in its own `on_configuration`.
-        self.decision = self.release_140.adjusted(self._decide())
+        self.decision = self._decide()
         self.fences.update(self.decision)
 
     def _waits_after_ring(self, ended_at: float) -> tuple[Wait, ...]:
@@ -451,22 +437,19 @@ class Ledger(Service):
         facts.is_forced = self._is_broken = self._is_proposing = False
         self._sent_status = None
         self.fences.on_new_ring()
-        self.release_140.on_new_ring()
 
     def sync_process(self) -> bool:
         context, facts = self.context, self.facts
         if self._sent_status is not None:
             return True
         memory = facts.memory._replace(kept_device_vote=facts.voted_since <= self._vote_needed_since)
-        if self.release_140.is_needed:
-            memory = facts.memory = memory._replace(charters=memory.charters._replace(is_doubted=True))
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
         # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be
         # costly in a large ring.
         absent = tuple(one for one in memory.waits if one.nodeid not in facts.ring.members)
         hello = Hello(self._status(), memory._replace(waits=absent).shifted(-context.now), stopping_ms)
         facts.proposed_at = context.now
-        if all(context.multicast([one]) for one in self.release_140.hellos(hello)):
+        if context.multicast([codec.encode(facts.ring.seq, hello)]):
             self._sent_status = hello.status
         return self._sent_status is not None
 
@@ -475,7 +458,6 @@ class Ledger(Service):
         # Rule EMPTY: a corosync node holds nothing, as if it had left cleanly (assumption 5 in
         # docs/internals/ledger.md).
         ring.left |= dict.fromkeys(ring.members - self.context.aisexec_members, Use.ALL)
-        self.release_140.on_hellos()
 
     def on_synchronised(self) -> None:
         self.facts.ring.is_synchronised = True
@@ -513,4 +495,4 @@ class NoLedger(Ledger):
         """Do nothing, because no node is fenced."""
 
     def messages(self) -> Mapping[int, Message]:
-        return dict.fromkeys(range(codec.FUNCTION + 1), Message(lambda sender, data: None, 0))
+        return {codec.FUNCTION: Message(lambda sender, data: None, 0)}

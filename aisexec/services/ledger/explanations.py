@@ -11,6 +11,7 @@ from typing import Final
 
 from aisexec.config.types.failover_time import Loss
 from aisexec.icmap import text, u32
+from aisexec.services.base.messages import PROTOCOL_LEVEL
 from aisexec.services.base.programs import RELEASE_WITHOUT_HANDOVER
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.quorum import Forecast
@@ -44,12 +45,12 @@ class Explanations:
         """Update the cmap keys. If the ring has quorum but must wait, log the reason once."""
         context, ring = self._context, self._facts.ring
         names = " ".join(map(self._fences.name_of, decision.awaited(Use.ALL))) if decision.term else "quorum"
-        level = 2 if ring.peers.keys() == ring.statuses.keys() else 1
+        level = PROTOCOL_LEVEL - bool(context.previous_release)
         for key, value in ((WAITING_KEY, text(names)), (LEVEL_KEY, u32(level))):
             if context.map.get(key) != value:
                 context.map.set(key, value)
         if not decision.is_deciding:
-            policies = {nodeid: settings.fence_policy(ring.statuses[nodeid]) for nodeid in ring.peers}
+            policies = {nodeid: settings.fence_policy(one) for nodeid, one in ring.statuses.items()}
             members = {self._fences.name_of(one): policies[one] for one in sorted(policies) if decision.term}
             self._policy_warning.update(policies.get(context.nodeid, set()), members)
         if decision.is_deciding or not context.quorate or self._logged == (ring.seq, decision.term):
@@ -78,7 +79,7 @@ class Explanations:
         if decision.term is None:
             if not context.quorate or decision.is_deciding:
                 return ["quorum"]
-            coordinator = min(self._facts.ring.peers, default=context.nodeid)
+            coordinator = min(self._facts.ring.statuses, default=context.nodeid)
             return [self._lacking() or f"quorum on {fences.name_of(coordinator)}"]
         waits = [self.describe_wait(nodeid, use) for nodeid in decision.awaited(use)]
         if not decision.may_hold:
@@ -156,11 +157,11 @@ class Explanations:
     def is_unleased(self, nodeid: int) -> bool:
         """Return True if the charters exempt a member's services from the lease, as in maintenance.
 
-        Also return True for a member that uses no charters, such as one of release 1.4.0, so that the command
-        to enter maintenance does not wait for that member.
+        Also return True for a member without a ledger, so that the command to enter maintenance does not wait
+        for that member.
         """
-        facts = self._facts
-        return nodeid not in facts.ring.peers or Use.SERVICES in facts.memory.charters.unleased_for(nodeid)
+        ring, charters = self._facts.ring, self._facts.memory.charters
+        return nodeid not in ring.statuses or Use.SERVICES in charters.unleased_for(nodeid)
 
     # Forecasts.
 

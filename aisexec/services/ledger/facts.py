@@ -100,8 +100,8 @@ class Handover(NamedTuple):
 class Status(NamedTuple):
     """A member's own state, which it sends in its hello and again after each change."""
 
-    wish: Charter | None
-    """The charter that the member proposes, from its configuration and maintenance mode. None for 1.4.0."""
+    wish: Charter
+    """The charter that the member proposes, from its configuration and maintenance mode."""
     expected_nodes: int = 0
     """The member's `expected_votes` if it has no nodelist, and otherwise 0."""
     can_fence: bool = False
@@ -207,9 +207,9 @@ class Ring:
     """The number of times that the members have adopted a set of charters."""
 
     @property
-    def peers(self) -> dict[int, Charter]:
-        """The charter that each member proposes. Members of release 1.4.0 propose none, and are left out."""
-        return {nodeid: one.wish for nodeid, one in self.statuses.items() if one.wish is not None}
+    def wishes(self) -> list[Charter]:
+        """The charters that the members propose."""
+        return [one.wish for one in self.statuses.values()]
 
 
 @dataclass(slots=True)

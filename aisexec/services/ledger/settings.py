@@ -39,7 +39,6 @@ def configured_charter(context: Context) -> Charter:
 
 def fence_policy(status: Status) -> set[str]:
     """Return the fence policy keys that are enabled in a member's configuration."""
-    assert status.wish is not None
     keys = {key: use in status.wish.takeover for use, key in TAKEOVER_KEYS.items()}
     keys |= {"amf.fence": status.can_fence, "amf.fence_required": status.wish.requires_fence}
     return {key for key, is_on in keys.items() if is_on}

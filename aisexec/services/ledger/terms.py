@@ -33,7 +33,7 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
     if not facts.is_quorate:
         return None
     # After a first term in this ring, all members have the same memory.
-    memories = ring.memories or dict.fromkeys(ring.peers, facts.memory._replace(kept_device_vote=False))
+    memories = ring.memories or dict.fromkeys(ring.statuses, facts.memory._replace(kept_device_vote=False))
     old = _continued(facts, memories, now) or _fresh(facts, memories, now)
     charters = old.charters
     if not charters.is_majority(ring.members | _overridden(facts), with_device=facts.voted_since < inf):
@@ -42,7 +42,7 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
         charters = _members_only(facts, charters)
     absent = (one for one in old.waits if one.nodeid not in ring.members)
     waits = tuple(one.with_proof(Use.ALL) if one.nodeid in ring.off else one for one in absent)
-    escorts = tuple(sorted(ring.members - ring.peers.keys()))
+    escorts = tuple(sorted(ring.members - ring.statuses.keys()))
     return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
 
 
@@ -147,11 +147,10 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
 
 def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters) -> bool:
     """Rule EMPTY: return True if a member may have lost a charter, or has no ledger to store one."""
-    ring = facts.ring
-    has_state = any(one.has_had_state for one in memories.values()) or ring.statuses.keys() > memories.keys()
+    has_state = any(one.has_had_state for one in memories.values())
     if not has_state and charters.covers(memories.keys()):
         return False  # the cluster is new
-    return charters.is_doubted or memories.keys() != ring.members
+    return charters.is_doubted or memories.keys() != facts.ring.members
 
 
 def device_overlap(charters: Charters, members: Set[int]) -> float:
@@ -166,7 +165,7 @@ def device_overlap(charters: Charters, members: Set[int]) -> float:
 
 def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
     """Return those of these nodes that no member's nodelist has."""
-    return frozenset(nodes).difference(*(wish.voters.nodes for wish in facts.ring.peers.values()))
+    return frozenset(nodes).difference(*(wish.voters.nodes for wish in facts.ring.wishes))
 
 
 def _overridden(facts: Facts) -> frozenset[int]:
@@ -186,7 +185,7 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
 
     This corresponds to etcd's `--force-new-cluster`.
     """
-    wish = facts.ring.peers[facts.nodeid]
+    wish = facts.ring.statuses[facts.nodeid].wish
     votes = tuple((nodeid, 1) for nodeid in sorted(facts.ring.members))
     voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
     lease_ms = round(1000 * charters.awaited_lease)

@@ -1,4 +1,4 @@
-"""Fuzzes the ledger of a running cluster with its file, and with messages of this release and of 1.4.0."""
+"""Fuzzes the ledger of a running cluster with its file and its messages."""
 
 from __future__ import annotations
 
@@ -8,15 +8,13 @@ import struct
 from collections.abc import Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
+from unittest.mock import patch
 
-from aisexec.services.base.messages import AISEXEC_MARK, EXEC_HEADER, SERVICE_BUILD
+from aisexec.services.base.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.ledger import codec
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM, BeginTerm, Change, ConfirmOff, Hello, Status
-from aisexec.services.ledger.release_140 import _HELLO, _RECORD, Function, _term_message
 from aisexec.services.ledger.storage import LEDGER_FILE
-from aisexec_tools.sim.cluster.node import Node
-from tests.fuzz.executive import header_of
 from tests.fuzz.hostile import Leaf, corrupt
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.harness.failover import Failover
@@ -37,11 +35,11 @@ if TYPE_CHECKING:
 
 SECONDS = 20.0
 
-MESSAGE, HELLO, RING, TIME, FILE, OLD = range(6)
+MESSAGE, HELLO, RING, TIME, FILE = range(5)
 """Values of Step.what. Step.where selects a node.
 
-That node sends a MESSAGE at once, and a HELLO after its own hellos in the next ring. RING cuts it off,
-FILE restarts it with another ledger file, and OLD makes it announce release 1.4.0 from then on.
+That node sends a MESSAGE at once, and a HELLO after its own hello in the next ring. RING cuts it off,
+and FILE restarts it with another ledger file.
 """
 
 _NUMBER: Final = re.compile(rb"-?\d+(\.\d+)?|true|false")
@@ -83,77 +81,50 @@ def _form_ring(cluster: Failover) -> None:
 def _take(cluster: Failover, step: Step) -> None:
     node = cluster.nodes[1 + step.where % len(cluster.nodes)]
     ledger = node.executive.services[Ledger.id]
-    match step.what % (OLD + 1):
+    match step.what % (FILE + 1):
         case 0:
             node.process.do(lambda: ledger.context.multicast([_adapted(ledger, step.data)], safe=True))
         case 1:
-            hellos = ledger.release_140.hellos
-            ledger.release_140.hellos = lambda own: [*hellos(own), _adapted(ledger, step.data)]
-            _form_ring(cluster)
-            ledger.release_140.hellos = hellos
+            process, extra = ledger.sync_process, lambda: [_adapted(ledger, step.data)]
+            send = ledger.context.multicast
+            with patch.object(ledger, "sync_process", lambda: process() and send(extra())):
+                _form_ring(cluster)
         case 2:
             cluster.partition([node.nodeid], sorted(cluster.nodes.keys() - {node.nodeid}))
             cluster.pass_time(2.5)
         case 3:
             cluster.pass_time(3.0)
-        case 4:
+        case _:
             node.end("crash")
             node.disk.store(LEDGER_FILE, step.data)
             node.start()
             cluster.pass_time(0.5)
-        case _:
-            _announce_old_release(node)
-            _form_ring(cluster)
-
-
-def _announce_old_release(node: Node) -> None:
-    def send(message: bytes, multicast=node.executive.multicast_sync) -> bool:
-        if len(message) == SERVICE_BUILD.size:
-            build = SERVICE_BUILD.unpack(message)
-            words = list(build.service_list)
-            words[-len(AISEXEC_MARK) - 2] = 0
-            message = SERVICE_BUILD.pack(build._replace(service_list=tuple(words)))
-        return multicast(message)
-
-    node.executive.multicast_sync = send
 
 
 def _adapted(ledger: Ledger, data: bytes) -> bytes:
     """Return a message of the ledger in which the seeds' ring and term stand for the current ones."""
-    function, body = header_of(data).id & 0xF, data[EXEC_HEADER.size :]
-    term = ledger.facts.memory.term
-    old_term = ledger.release_140._last_term if function != Function.BEGIN_TERM else term
-    if function != codec.FUNCTION and old_term.ring_seq == ledger.facts.ring.seq:
-        body = body.replace(struct.pack("<2Q", *TERM), struct.pack("<2Q", *old_term), 1)
+    body, term = data[EXEC_HEADER.size :], ledger.facts.memory.term
     if body[:8] == struct.pack("<Q", TERM.ring_seq):
         body = struct.pack("<Q", ledger.facts.ring.seq) + body[8:]
-    return codec.with_header(function, body.replace(b"[%d,%d]" % TERM, b"[%d,%d]" % term))
-
-
-def _old_hello(nodeid: int) -> bytes:
-    head = _HELLO.pack(TERM.ring_seq, *TERM, 0, 12, 500, 3, 2, 0, 0, 0, 0, 0, 1, 0, 0, 0)
-    return codec.with_header(Function.HELLO, head + _RECORD.pack(nodeid, 3200, 2, 0x100, 1, *[7] * 9))
+    body = body.replace(b"[%d,%d]" % TERM, b"[%d,%d]" % term)
+    header = ExecHeader(exec_id(Ledger.id, codec.FUNCTION), EXEC_HEADER.size + len(body))
+    return EXEC_HEADER.pack(header) + body
 
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Return sessions with each message and each file, among nodes of one release and of two."""
+    """Return sessions with each message and each file."""
     encode = partial(codec.encode, TERM.ring_seq)
     memory = witness(THREE, absent(3), absent(4), charters=both(THREE, FIVE))
     plausible = BeginTerm(memory, TERM), Change(both(THREE)), ConfirmOff(NO_TERM, 3), Status(FIVE, 5)
     new = [encode(one) for one in (*MESSAGES, *plausible)]
     hellos = [encode(MESSAGES[0]), encode(Hello(Status(THREE), memory, 0))]
-    old = [_term_message(one, TERM, 3, 1) for one in Function if one is not Function.HELLO]
-    old.append(_term_message(Function.STORED, NO_TERM, tail=new[-1]))
     files = IN_MAINTENANCE, codec.encode_file(CHANGING, {2: 5000}), codec.encode_file(both(THREE), {3: 10})
-    lost, mixed, time = Step(RING, 2, b""), Step(OLD, 1, b""), Step(TIME, 0, b"")
+    lost = Step(RING, 2, b"")
     sessions = [
         *([lost, Step(MESSAGE, 0, one)] for one in new),
-        *([*before, Step(HELLO, 1, one), lost] for one in hellos for before in ([], [mixed])),
-        *([mixed, lost, Step(MESSAGE, where, one)] for where, one in enumerate(old, 1) if where % 3 != 2),
-        [mixed, *(Step(MESSAGE, where, one) for one in old for where in (0, 1)), time],
-        [mixed, Step(HELLO, 1, _old_hello(2)), Step(RING, 1, b""), time],
-        *([*before, Step(FILE, 0, one), lost] for one in files for before in ([], [mixed])),
+        *([Step(HELLO, 1, one), lost, Step(TIME, 0, b"")] for one in hellos),
+        *([Step(FILE, 0, one), lost] for one in files),
     ]
     return [join(session) for session in sessions]
 

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 import pytest
 
-from aisexec.node.sync import DEFINITIONS, Sync
+from aisexec.node.sync import Sync
 from aisexec.services.base.messages import (
     AISEXEC_MARK,
     BARRIER,
@@ -257,7 +257,7 @@ def test_member_that_was_away_is_not_in_the_transitional_set() -> None:
 
 
 def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
-    host = FakeHost(0, 2, DEFINITIONS)
+    host = FakeHost(0, 2, 14)
     host.ring((1, 2, 3), (1,))
     ours = host.sent[0]
     assert SERVICE_BUILD.unpack(ours).service_list_entries == 3
@@ -270,11 +270,11 @@ def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
     assert host.sync.aisexec_members == frozenset()
 
 
-def test_aisexec_node_without_the_word_for_charters_runs_the_previous_release() -> None:
-    host = FakeHost(0, DEFINITIONS)
+def test_aisexec_node_without_the_protocol_level_runs_the_previous_release() -> None:
+    host = FakeHost(0, 14)
     host.ring((1, 2, 3), (1,))
     build = SERVICE_BUILD.unpack(host.sent[0])
-    tail = 0, 0, *AISEXEC_MARK
+    tail = 0, HAS_CHARTERS, 0, *AISEXEC_MARK
     old = build._replace(service_list=build.service_list[: -len(tail)] + tail)
     host.sync.deliver(1, host.sent[0])
     host.sync.deliver(2, SERVICE_BUILD.pack(old))
@@ -285,7 +285,7 @@ def test_aisexec_node_without_the_word_for_charters_runs_the_previous_release() 
 
 
 def test_services_of_a_round_send_together_and_are_activated_in_order() -> None:
-    host = FakeHost(2, 5, DEFINITIONS)
+    host = FakeHost(2, 5, 14)
     host.ring((1, 2), (1,))
     for nodeid in (1, 2):
         host.sync.deliver(nodeid, host.sent[0])
@@ -300,7 +300,7 @@ def test_services_of_a_round_send_together_and_are_activated_in_order() -> None:
 
 
 def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
-    host = FakeHost(2, 5, DEFINITIONS)
+    host = FakeHost(2, 5, 14)
     host.ring((1,), ())
     host.sync.deliver(1, host.sent[0])
     host.ring((1, 2), (1,), NEXT)
@@ -311,7 +311,7 @@ def test_change_in_the_middle_aborts_all_services_of_the_round() -> None:
     ("tail", "rounds"),
     [
         pytest.param((HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="aisexec"),
-        pytest.param((0, 0, *AISEXEC_MARK), 13, id="1.4.0"),
+        pytest.param((0, HAS_CHARTERS, 0, *AISEXEC_MARK), 4, id="1.5.0"),
         pytest.param((0, 0, 0, 0), 13, id="corosync"),
     ],
 )

@@ -93,7 +93,8 @@ def meaning(group: bytes, body: bytes) -> tuple[object, ...]:
             head.service_list[head.service_list_entries :],
         )
         mark = len(messages.AISEXEC_MARK)
-        assert not any(unused[: -mark - 2])
+        assert not any(unused[: -mark - 3])
+        assert unused[-mark - 3] in (0, messages.PROTOCOL_LEVEL)
         assert unused[-mark - 2] in (0, messages.HAS_CHARTERS)
         assert unused[-mark - 1] in (0, messages.ARRIVING)
         assert unused[-mark:] in ((0,) * mark, messages.AISEXEC_MARK)

@@ -43,7 +43,12 @@ from aisexec_tools.sim.cluster.history import (
 )
 from aisexec_tools.sim.cluster.machine import SimulatedMachine
 from aisexec_tools.sim.cluster.programs import SimulatedPrograms
-from aisexec_tools.sim.cluster.releases import CorosyncExecutive, corosync_services, own_files
+from aisexec_tools.sim.cluster.releases import (
+    CorosyncExecutive,
+    PreviousExecutive,
+    corosync_services,
+    own_files,
+)
 from aisexec_tools.sim.cluster.sizes import sizes
 from aisexec_tools.sim.cluster.sockets import JOURNAL
 from aisexec_tools.sim.cluster.token_watch import TokenWatch
@@ -100,6 +105,8 @@ class Node:
         self._learned: Mapping[int, str] = {}
         self.config_files = ConfigFiles()
         self.is_corosync = False
+        self.is_previous_release = False
+        """True if the node announces the previous release from its next start."""
         self.uses_own_file = False
         """True if the node takes no part in agreeing on amf.conf. It must be the same on all nodes."""
         self._ring_seqs: list[int] = []
@@ -186,7 +193,8 @@ class Node:
         self._load_ring_seq()
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
         self.machine.watchdog = self._watchdog if self_fences and self.has_watchdog else None
-        kind = CorosyncExecutive if self.is_corosync else WatchedExecutive
+        aisexec = PreviousExecutive if self.is_previous_release else WatchedExecutive
+        kind = CorosyncExecutive if self.is_corosync else aisexec
         files = own_files() if self.uses_own_file else nullcontext()
         with corosync_services() if self.is_corosync else files:
             self.executive = kind(self, self.settings, self.disk.ring_seq, self.options)

@@ -1,4 +1,4 @@
-"""Builds the executives of simulated nodes: those that run corosync, and those that use their own files."""
+"""Builds the executives of simulated nodes: for corosync, the previous release, and nodes with own files."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import ClassVar, Final
 from unittest.mock import patch
 
+from aisexec.limits import SYNC_SERVICES_MAX
 from aisexec.services import registry
-from aisexec.services.base.messages import EXEC_HEADER, SERVICE_BUILD, SyncMessage
+from aisexec.services.base.messages import AISEXEC_MARK, EXEC_HEADER, SERVICE_BUILD, SyncMessage
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.configuration.definitions.engine import Definitions
 from aisexec.services.configuration.reload import Reload
@@ -17,6 +18,9 @@ from aisexec_tools.sim.cluster.watched import WatchedExecutive
 
 COROSYNC_SERVICES: Final = range(8)
 """The ids of corosync's services: cmap, cfg, cpg, quorum, pload, votequorum, mon and wd."""
+
+LEVEL_AT: Final = SYNC_SERVICES_MAX - len(AISEXEC_MARK) - 3
+"""The place of the protocol level in a service list. The other words that aisexec adds follow it."""
 
 
 class _AbsentEvs(Evs):
@@ -42,7 +46,7 @@ def corosync_services() -> Iterator[None]:
 
 
 class _SilentDefinitions(Definitions):
-    """Is in the service list, so that no member is refused, but neither exchanges definitions nor votes."""
+    """A definitions service that neither exchanges definitions nor votes."""
 
     def sync_process(self) -> bool:
         return True
@@ -72,13 +76,27 @@ def own_files() -> AbstractContextManager[object]:
     return patch.object(registry, "SERVICES", tuple(replaced.get(one.id, one) for one in registry.SERVICES))
 
 
+def without_words(message: bytes, places: range) -> bytes:
+    """Return a sync message. If it is a service list, clear the words at these places."""
+    if EXEC_HEADER.unpack(message).id != SyncMessage.SERVICE_BUILD:
+        return message
+    build = SERVICE_BUILD.unpack(message)
+    words = tuple(0 if place in places else one for place, one in enumerate(build.service_list))
+    return SERVICE_BUILD.pack(build._replace(service_list=words))
+
+
 class CorosyncExecutive(WatchedExecutive):
     """An executive whose service list lacks the aisexec mark, so that other nodes take it for corosync."""
 
     def multicast_sync(self, message: bytes) -> bool:
-        if EXEC_HEADER.unpack(message).id == SyncMessage.SERVICE_BUILD:
-            build = SERVICE_BUILD.unpack(message)
-            listed = build.service_list[: build.service_list_entries]
-            unused = (0,) * (len(build.service_list) - len(listed))
-            message = SERVICE_BUILD.pack(build._replace(service_list=(*listed, *unused)))
-        return super().multicast_sync(message)
+        return super().multicast_sync(without_words(message, range(LEVEL_AT, SYNC_SERVICES_MAX)))
+
+
+class PreviousExecutive(WatchedExecutive):
+    """An executive whose service list lacks the protocol level, as that of the previous release does.
+
+    It runs today's code. All members, this one included, find it in `Context.previous_release`.
+    """
+
+    def multicast_sync(self, message: bytes) -> bool:
+        return super().multicast_sync(without_words(message, range(LEVEL_AT, LEVEL_AT + 1)))

@@ -14,7 +14,6 @@ from aisexec.node import sync
 from aisexec.node.arrival import Arrival
 from aisexec.node.executive import Executive
 from aisexec.services.base import newest_quorum
-from aisexec.services.base.exchange import Exchange
 from aisexec.services.corosync.cpg import engine as cpg
 from aisexec.services.corosync.votequorum import counting as votequorum_counting
 from aisexec.services.corosync.votequorum import state as votequorum_state
@@ -596,7 +595,6 @@ def _device_vote_unnoticed() -> Patches:
 def _device_older_part_wins() -> Patches:
     return [
         (newest_quorum.NewestQuorum, "epoch_offset", lambda self, ring_seq: 1),
-        (Exchange, "prefer", lambda self, current: None),
         (Supervisor, "on_table_adopted", lambda self: None),
     ]
 

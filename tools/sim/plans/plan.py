@@ -73,6 +73,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "clock": (2, "NODE STEP: step the wall clock by STEP seconds, which may be negative"),
     # configuration
     "corosync": (1, "NODE: the node runs corosync for the whole run: it votes, but has no AIS services"),
+    "release": (2, "NODE previous|current: the release that the node announces from its next start"),
     "votes": (2, "NODE COUNT: the node has COUNT votes for the whole run"),
     "token": (2, "NODE FACTOR: scale the token and consensus timeouts (1 to 10) from the node's next start"),
     "tie-breaker": (2, "NODE lowest|highest: change the tie breaker in the node's file"),

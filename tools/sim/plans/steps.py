@@ -220,6 +220,12 @@ class StepRunner:
         self._node(step.arguments[0])
         return lambda: None
 
+    def _release(self, step: Step) -> Callable[[], None]:
+        node, release = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        if release not in ("previous", "current"):
+            raise ValueError("the release must be previous or current")
+        return lambda: setattr(node, "is_previous_release", release == "previous")
+
     def _token(self, step: Step) -> Callable[[], None]:
         node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
         if not 1.0 <= factor <= TOKEN_FACTOR_MAX:
@@ -367,6 +373,7 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "jitter": StepRunner._everywhere,
     "configure": StepRunner._configure,
     "corosync": StepRunner._for_whole_run,
+    "release": StepRunner._release,
     "votes": StepRunner._for_whole_run,
     "token": StepRunner._token,
     "tie-breaker": StepRunner._tie_breaker,

@@ -90,12 +90,8 @@ class Calls:
 
     def give_up(self, call: Call) -> None:
         """End a call for lack of quorum. A write that has been sent may take effect in another partition."""
-        self.refuse(call, Error.NO_QUORUM)
-
-    def refuse(self, call: Call, error: Error) -> None:
-        """End a call with an error that promises no effect, or with TIMEOUT if it is a sent write."""
         may_take_effect = call.is_sent and call.function is Function.WRITE
-        self.end(call, Error.TIMEOUT if may_take_effect else error)
+        self.end(call, Error.TIMEOUT if may_take_effect else Error.NO_QUORUM)
 
     def end(self, call: Call, error: Error) -> None:
         """Answer a call with an error."""

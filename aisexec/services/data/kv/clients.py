@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from aisexec.services.base.service import Client, Context
 from aisexec.services.base.timers import Alarm
-from aisexec.services.data.kv.answers import ANSWER_BYTES_MAX, Answers, bytes_in, keys_in
+from aisexec.services.data.kv.answers import Answers, keys_in
 from aisexec.services.data.kv.calls import Call, Calls
 from aisexec.services.data.kv.replica import Outcome
 from aisexec.services.data.kv.store import Store
@@ -112,9 +112,7 @@ class Clients:
             elif outcome.events:
                 self.watches.publish(outcome.events, revision)
             if call is not None and self.calls.remove(call):
-                is_unchecked = self._context.previous_release
-                result = _within_limit(call, outcome.result) if is_unchecked else outcome.result
-                self._answer(call.caller, result)
+                self._answer(call.caller, outcome.result)
 
     def _begin_watch(self, caller: Caller, watch: kv.Watch, outcome: Outcome) -> None:
         if len(self.watches) >= kv.WATCHES_MAX:
@@ -159,14 +157,3 @@ class Clients:
     def end_watches(self, error: Error) -> None:
         """End all watches. Their clients can begin new ones behind the last revision that they have seen."""
         self.watches.end_all(Failure(error))
-
-
-def _within_limit(call: Call, result: Result) -> Result:
-    """Return the result, or a failure if its answer would exhaust the client's memory.
-
-    Release 1.4.0 applies such a transaction, so beside it no member can refuse one in advance.
-    """
-    if type(result) is not kv.Branch or bytes_in(result) <= ANSWER_BYTES_MAX:
-        return result
-    # Every other error promises that a write has not taken effect.
-    return Failure(Error.TIMEOUT if kv.may_write(call.request) else Error.TOO_LARGE)

@@ -350,7 +350,6 @@ class KeyValue(KeyValueSocket):
     def _on_equal(self, *, is_replaced: bool) -> None:
         self._phase, self.replica.coordinator = Phase.EQUAL, min(self._nodes)
         self.replica.timers.restart(self.replica.store.leases)
-        self.replica.warn_of_limits()
         self._clients.on_serving(self._durable.position, is_replaced=is_replaced)
         if is_replaced:
             term = self._durable.view_number.ring_seq

@@ -11,10 +11,9 @@ from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.lease_timers import LeaseTimers
 from aisexec.services.data.kv.persistence import Persistence
 from aisexec.services.data.kv.store import Lease, Selection, Store
-from aisexec.services.data.kv.transactions import LIMITS, LIMITS_OF_140, Limits, Transaction
+from aisexec.services.data.kv.transactions import Transaction
 from aisexec.services.durable.engine import Durable
 from aisexec.services.durable.view_change import EPOCH_RINGS
-from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc import kv
 from aisexec_ipc.kv import Error, Event, Failure, RefusedError, Request, Result
 
@@ -47,21 +46,6 @@ class Replica:
         """The current store. A transfer replaces the object."""
         return self.persistence.store
 
-    @property
-    def _limits(self) -> Limits:
-        return LIMITS_OF_140 if self._context.previous_release else LIMITS
-
-    def warn_of_limits(self) -> None:
-        """Say why writes fail, if a node of release 1.4.0 has joined a store that is too large for it."""
-        store, limits = self.store, self._limits
-        if len(store.entries) > limits.keys or store.size > limits.size:
-            nodes = ", ".join(map(str, sorted(self._context.previous_release)))
-            self._context.log(
-                LOG_WARNING,
-                f"The key-value store refuses writes: it exceeds the {limits.keys} keys or {limits.size}"
-                f" bytes that release 1.4.0 allows. Upgrade or stop the nodes that run it: {nodes}",
-            )
-
     def prepare(self) -> Outcome | None:
         """Make the change, if any, that has to precede the next call."""
         store, number = self.persistence.store, self._durable.view_number
@@ -87,7 +71,7 @@ class Replica:
         result: Result
         try:
             if isinstance(request, _OPERATIONS):
-                result = Transaction(store, self._limits, has_client=has_client).run(request)
+                result = Transaction(store, has_client=has_client).run(request)
             else:
                 result = self._change(request, leases)
         except RefusedError as refusal:

@@ -53,9 +53,6 @@ class Sender:
                 calls.end(call, kv.Error.TOO_MANY_REQUESTS)
                 continue
             body = b"" if call.function is Function.READ else call.body
-            if len(body) > kv.MESSAGE_BYTES_MAX and self._context.previous_release:
-                calls.refuse(call, kv.Error.TOO_LARGE_FOR_MEMBER)
-                continue
             if not self._send_call(call, body):
                 return
             self._calls.on_sent(work)

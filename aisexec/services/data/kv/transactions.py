@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import operator
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
@@ -32,14 +31,10 @@ class Limits(NamedTuple):
     keys: int
     size: int
     keys_per_call: int
-    deletions: float
-    """The keys that one call deletes, and the keys of one lease."""
-    answer_bytes: float
+    answer_bytes: int
 
 
-LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, math.inf, ANSWER_BYTES_MAX)
-LIMITS_OF_140: Final = Limits(250_000, 64 * 1024 * 1024, 500_000, 10_000, math.inf)
-"""These hold while a member runs release 1.4.0."""
+LIMITS: Final = Limits(kv.KEYS_MAX, kv.STORE_BYTES_MAX, kv.KEYS_PER_CALL_MAX, ANSWER_BYTES_MAX)
 
 
 class Chosen(NamedTuple):
@@ -75,8 +70,6 @@ class Transaction:
         deletions = 0
         for delete in deletes:
             deletions += self._store.count(delete.key, delete.end)
-        if deletions > self._limits.deletions:
-            raise RefusedError(Error.TOO_MANY_OPERATIONS)
         for read in reads:
             self._check_range(read, len(puts) + deletions)
         if len(reads) > 1:
@@ -111,17 +104,12 @@ class Transaction:
 
     def _check_puts(self, puts: list[kv.Put]) -> None:
         store, keys, size = self._store, 0, 0
-        attached: dict[int, int] = {}
         for put in puts:
             previous = store.entries.get(put.key)
             if previous is None and (put.keeps_value or put.keeps_lease):
                 raise RefusedError(Error.KEY_NOT_FOUND)
             if put.lease and put.lease not in store.leases:
                 raise RefusedError(Error.LEASE_NOT_FOUND)
-            if put.lease and put.key not in store.leases[put.lease].keys:
-                attached[put.lease] = attached.get(put.lease, len(store.leases[put.lease].keys)) + 1
-                if attached[put.lease] > self._limits.deletions:
-                    raise RefusedError(Error.NO_SPACE)
             if previous is None:
                 keys, size = keys + 1, size + len(put.key) + len(put.value)
             elif not put.keeps_value:
@@ -141,7 +129,7 @@ class Transaction:
         """Refuse reads that may return too much, in whatever order they and the writes come."""
         store, left = self._store, self._limits.answer_bytes
         is_current = all(read.revision <= 0 for read in reads)
-        if left == math.inf or (is_current and len(reads) * (store.size + kv.REQUEST_BYTES_MAX) <= left):
+        if is_current and len(reads) * (store.size + kv.REQUEST_BYTES_MAX) <= left:
             return
         for read in reads:
             if read.count_only:

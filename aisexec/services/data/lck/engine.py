@@ -427,9 +427,6 @@ class Lck(Service):
         """Stop granting: from the transitional configuration on, members may deliver different messages."""
         if self._synchronised:
             self._unseen_grants += self.table.waiting
-            if leaving := self._ledger.release_140.leaving:
-                for nodeid in sorted(leaving - self._nodes_with_opens()):
-                    self._ledger.leave(nodeid, Use.LOCKS)
         self.table.is_granting = self._synchronised = self._lease.valid = False
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
@@ -455,7 +452,6 @@ class Lck(Service):
         return map(pack_entry, self._entries())
 
     def _entries(self) -> Iterator[Entry]:
-        self._exchange.prefer(self._ledger.release_140.with_current_tables)
         for resource in self.table.resources.values():
             for opened, locks in resource.opens.items():
                 if not locks:
@@ -494,7 +490,6 @@ class Lck(Service):
         """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
         table = self.table
         table.present = self.context.members_with(SERVICE)
-        self._exchange.prefer(self._ledger.release_140.with_current_tables)
         versions = self._exchange.versions()
         if len(versions) > 1:
             pair = self.context.options.quorum.two_node

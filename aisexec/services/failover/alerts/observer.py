@@ -239,8 +239,7 @@ class Observer:
         subject, name = f"{FENCING}{nodeid}", view.names[nodeid]
         before = self._state(subject)
         is_tested = self._ledger.fences.is_tested(nodeid)
-        # Release 1.4.0 would drop a whole message for an event that it does not know.
-        if self._context.previous_release or nodeid in view.absences or not is_tested:
+        if nodeid in view.absences or not is_tested:
             self._is_due(subject, before or WORKING)
             return
         health = node_health(view, nodeid)

@@ -588,8 +588,7 @@ class Amf(Service):
 
     def _install_table(self) -> None:
         status, table = self.status, self.table
-        current = self._ledger.release_140.with_current_services
-        winner, merged, table.present, status.participates = self.sync.agree(current)
+        winner, merged, table.present, status.participates = self.sync.agree()
         status.all_report = self._ledger.all_report(table.present)
         table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
         if merged and winner is not None:
@@ -651,7 +650,7 @@ class Amf(Service):
         # The fitness reports must precede the hello, because the hello lets the coordinator assign work.
         self._fitness.report_all()
         self._supervisor.update_lease()
-        if self.table.cluster.units or self.context.previous_release:
+        if self.table.cluster.units:
             self._supervisor.send_hello()
         self._attributes.resend()
         self._supervisor.barrier.on_synchronised()

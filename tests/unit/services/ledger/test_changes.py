@@ -86,12 +86,10 @@ def test_absent_node_keeps_its_maintenance_until_it_is_released():
     assert change(in_term(witness(charter, wait.with_proof(Use.ALL)), {1, 2}, THREE)) == both(charter, THREE)
 
 
-def test_doubt_ends_with_a_commit_but_not_beside_a_member_of_the_previous_release():
+def test_doubt_ends_with_a_commit():
     facts = added(THREE, THREE, {1, 2, 3})
     facts.memory = witness(THREE, charters=Charters((THREE,), is_doubted=True))
     assert change(facts) == both(THREE)
-    facts.ring.statuses[3] = Status(None)
-    assert change(facts) is None
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,7 @@ class Settle(NamedTuple):
     outcome: WorkOutcome
     jobs: Sequence[tuple[bytes, int]]
     most: int = 0
-    """Unless it is 0, the message is also a Want. Release 1.4.0 would ignore that."""
+    """Unless it is 0, the message is also a Want."""
 
 
 OUTCOMES: Final = tuple(WorkOutcome)

@@ -197,7 +197,7 @@ class Workers:
         replica, settle = self._replica, unsettled.settle
         if not unsettled.in_flight and replica.is_available and not replica.is_blocked(settle.worker.name):
             unsettled.in_flight = True
-            if most and not self._context.previous_release:
+            if most:
                 settle, most = Settle(*settle[:-1], most), 0
             replica.submit(settle)
         if most:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from aisexec import icmap
@@ -102,12 +102,8 @@ class TableSync:
         """Receive a part of a member's state."""
         self._exchange.on_state(nodeid, message)
 
-    def agree(self, current: Set[int]) -> Agreement:
-        """Choose the winning table and amf.conf, and record in the table which members have another file.
-
-        `current` lists the members whose table takes precedence under the rules of release 1.4.0.
-        """
-        self._exchange.prefer(current)
+    def agree(self) -> Agreement:
+        """Choose the winning table and amf.conf, and record in the table which members have another file."""
         digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
         versions = self._exchange.versions()
         candidates = self._candidates(versions, digests)

@@ -10,7 +10,7 @@ import pytest
 from aisexec.services.data.kv import entries, history, transfer
 from aisexec.services.data.kv.bulk_events import within
 from aisexec.services.data.kv.store import Lease, Stamp, Store
-from aisexec.services.data.kv.transactions import LIMITS, LIMITS_OF_140, Transaction
+from aisexec.services.data.kv.transactions import LIMITS, Transaction
 from aisexec.services.data.kv.validation import validate
 from aisexec.services.data.kv.watches import Caller, Watches
 from aisexec_ipc import kv
@@ -75,7 +75,6 @@ def test_transaction_with_an_oversized_answer_is_refused_before_it_writes(steps)
     assert refusal(store, Txn((), steps), limits) is Error.TOO_LARGE
     fitting = Put(b"y"), Range(b"b"), Range(b"b", keys_only=True)
     assert call(store, Txn((), fitting, steps), limits).succeeded
-    assert call(store, Txn((), steps), LIMITS_OF_140).succeeded
 
 
 def test_transaction_has_one_revision_and_compares_before_it_writes():
@@ -122,18 +121,16 @@ def test_full_store_still_takes_smaller_values_and_deletions():
     assert call(store, Delete(b"a"), limits).total == 1
 
 
-def test_only_release_140_limits_the_keys_that_a_call_or_a_lease_deletes():
-    store, old = Store(), LIMITS_OF_140
+def test_call_deletes_any_number_of_keys_of_a_lease():
+    store, count = Store(), 20_000
     store.leases[7] = Lease(5)
-    for number in range(old.deletions):
+    for number in range(count):
         store.put(b"a%d" % number, b"", 7)
     store.commit()
-    call(store, Put(b"a0", lease=7), old)
-    assert refusal(store, Put(b"c", lease=7), old) is Error.NO_SPACE
+    call(store, Put(b"a0", lease=7))
     call(store, Put(b"c", lease=7))
     both = Txn((), (Delete(b"a", b"c"), Delete(b"c")))
-    assert refusal(store, both, old) is Error.TOO_MANY_OPERATIONS
-    assert [one.total for one in call(store, both).results] == [old.deletions, 1]
+    assert [one.total for one in call(store, both).results] == [count, 1]
     assert (store.revision, store.size, store.leases[7].keys) == (5, 0, set())
 
 

@@ -113,10 +113,8 @@ def looping(node, **options):
     return worker
 
 
-@pytest.mark.parametrize("previous", [(), (2,)])
-def test_ack_of_a_worker_in_a_loop_carries_its_next_request(previous):
+def test_ack_of_a_worker_in_a_loop_carries_its_next_request():
     nodes, _ = cluster(2)
-    nodes[0].context.previous_release = frozenset(previous)
     worker, sent, multicast = looping(nodes[0]), [], nodes[0].context.multicast
     worker.push(b"a", b"b", b"c")
 
@@ -129,8 +127,7 @@ def test_ack_of_a_worker_in_a_loop_carries_its_next_request(previous):
         jobs = worker.take()
         assert [job[1:] for job in jobs] == [(data, 1)]
         assert (worker.settle(jobs), worker.jobs()) == (0, [])
-    each = [(m.Settle, 0), (m.Want, 1)] if previous else [(m.Settle, 1)]
-    assert [(type(one), one.most) for one in sent] == 3 * each
+    assert [(type(one), one.most) for one in sent] == 3 * [(m.Settle, 1)]
 
 
 @pytest.mark.parametrize("is_granted", [False, True])
