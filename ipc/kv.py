@@ -16,7 +16,7 @@ SERVICE_NAME: Final = "kv"
 REQUEST_BYTES_MAX: Final = 1536 * 1024
 """The keys and values in one request. etcd has the same limit, but also counts its encoding."""
 MESSAGE_BYTES_MAX: Final = 1_000_000
-"""The bytes of an encoded request in one message between nodes. Release 1.4.0 takes no longer write."""
+"""The bytes of an encoded request in one message between nodes."""
 KEY_BYTES_MAX: Final = 32 * 1024
 OPERATIONS_MAX: Final = 128
 """The comparisons, or the operations of one branch, in a transaction. Nested ones share what is left."""
@@ -71,9 +71,9 @@ class Error(IntEnum):
     NO_QUORUM = 15
     TIMEOUT = 16
     UNSUPPORTED = 17
-    """The cluster has no quorum provider, or a node runs an older release."""
+    """The cluster has no quorum provider."""
     TOO_LARGE_FOR_MEMBER = 18
-    """A write exceeds MESSAGE_BYTES_MAX while a member runs release 1.4.0."""
+    """A write exceeds MESSAGE_BYTES_MAX while the daemon or a member still runs release 1.4.0."""
 
 
 class RefusedError(Exception):

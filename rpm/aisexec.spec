@@ -45,12 +45,14 @@ ln -s aisexec %{buildroot}%{_sbindir}/corosync
 %pre
 # An upgrade restarts the daemon. debian/aisexec.preinst gives the same warnings.
 if [ "$1" -ge 2 ]; then
-    warning=$(timeout 10 aisctl status 2>/dev/null | grep -F 'A restart of the daemon interrupts' || :)
+    if timeout 10 corosync-cmapctl -g runtime.aisexec.version 2>/dev/null | grep -qE '= (0|1\.[0-4])\.'; then
+        warning="Nodes older than 1.5.0 cannot share a ring with the new release, so this node would leave the cluster:"
+        warning="$warning upgrade through 1.5.0, or with all nodes stopped."
+    else
+        warning=$(timeout 10 aisctl status 2>/dev/null | grep -F 'A restart of the daemon interrupts' || :)
+    fi
     if [ -n "$warning" ]; then
         echo "aisexec: this upgrade restarts the daemon. $warning" >&2
-    elif timeout 10 corosync-cmapctl -g runtime.aisexec.version 2>/dev/null | grep -q '= 1\.4\.'; then
-        echo "aisexec: this upgrade restarts the daemon. Release 1.4.0 cannot tell whether that interrupts its" \
-            "services. It does with self_fence or DLM, and it can while another node is absent." >&2
     fi
 fi
 

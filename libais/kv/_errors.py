@@ -50,8 +50,7 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.TOO_MANY_OPERATIONS: (
         InvalidParamError,
         f"a transaction may have {kv.OPERATIONS_MAX} operations in a branch, and {kv.DEPTH_MAX} levels, and a"
-        f" call may read {kv.KEYS_PER_CALL_MAX} keys, and delete 10000 while a node runs release 1.4.0:"
-        " make smaller calls",
+        f" call may read {kv.KEYS_PER_CALL_MAX} keys: make smaller calls",
     ),
     Error.TOO_LARGE: (
         TooBigError,
@@ -70,8 +69,8 @@ _ERRORS: Final[dict[Error, tuple[type[CsException], str]]] = {
     Error.FUTURE_REVISION: (InvalidParamError, "the store has not reached this revision"),
     Error.NO_SPACE: (
         NoSpaceError,
-        f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases), or"
-        " a node runs release 1.4.0, which allows 64 MiB, and 10000 keys for a lease: delete some keys",
+        f"the store is full ({kv.KEYS_MAX} keys, {kv.STORE_BYTES_MAX} bytes or {kv.LEASES_MAX} leases):"
+        " delete some keys",
     ),
     Error.TOO_MANY_REQUESTS: (
         TryAgainError,

@@ -65,7 +65,7 @@ RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
 _ADVICE: Final[dict[int, str]] = {
     CsError.EXIST: "an ordinary queue has this name or that of the dead-letter queue; use another name",
     CsError.NOT_EXIST: "the queue has been removed; declare it again with work_queue()",
-    CsError.NOT_SUPPORTED: "work queues need aisexec 1.4 on all nodes, and durable ones a quorum provider",
+    CsError.NOT_SUPPORTED: "durable work queues need a quorum provider",
     CsError.TOO_BIG: "it exceeds the queue's size, or a limit in section msg of corosync.conf",
     CsError.QUEUE_FULL: "the workers do not keep up; add workers, or use a longer timeout",
     CsError.NO_RESOURCES: "the limit `queues` or `bytes` in section msg of corosync.conf is reached",

@@ -19,7 +19,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.container_runtime import Runtime
 from tests.harness.node import AisexecNode
-from tests.harness.released import BUILD_TIMEOUT, released
+from tests.harness.released import BUILD_TIMEOUT, REFUSED, released
 from tests.harness.wait import wait_until
 
 TIMEOUT = 60.0
@@ -121,17 +121,18 @@ def test_command_that_fails_when_nothing_runs_stops_a_stray_and_allows_a_restart
 @pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize("token", [4000])
-def test_guard_of_the_previous_release_learns_the_stop_command_in_an_upgrade(env: Containers) -> None:
+def test_guard_of_release_140_learns_the_stop_command_in_an_upgrade(env: Containers) -> None:
     for node in env.nodes.values():
-        cast(AisexecNode, node).install(released())
+        cast(AisexecNode, node).install(released(REFUSED))
     env.start()
     env.runtime.stop_time = 4.0
     for node in env.nodes.values():
         node.signal(signal.SIGRTMIN)
+    for node in env.nodes.values():  # all at once, because the two releases cannot share a ring
         node.wait()
         cast(AisexecNode, node).install(None)
-        env.cluster.start()
-        wait_until(lambda: "healthy  node1" in env.nodes[1].popen(STATUS).communicate()[0], TIMEOUT, env.logs)
+    env.cluster.start()
+    wait_until(lambda: "healthy  node1" in env.nodes[1].popen(STATUS).communicate()[0], TIMEOUT, env.logs)
     node = env.nodes[1]
     record = Path(f"/proc/{node.pid}/root{record_of(str(node.state_dir))}")
     wait_until(lambda: record.exists() and STOP_SETTINGS in record.read_text(), TIMEOUT, env.logs)

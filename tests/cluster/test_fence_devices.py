@@ -6,7 +6,6 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE
-from typing import cast
 
 import pytest
 
@@ -15,8 +14,7 @@ from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import AisexecNode, Node
-from tests.harness.released import BUILD_TIMEOUT, released
+from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
 AGENT = """#!/bin/sh
@@ -108,26 +106,6 @@ def pair_with_one_device(directory: Path) -> Cluster:
     agent.chmod(0o755)
     extra = f"amf {{\nfence_device {{\nname: pdu\nagent: {agent} dir={directory} device=pdu\n}}\n}}\n"
     return Cluster("aa", directory, Settings(totem={"token": 3000}, quorum={"two_node": 1}, extra=extra))
-
-
-@pytest.mark.tier("all")
-@pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_previous_release_ignores_the_results_of_tests(tmp_path: Path) -> None:
-    need("aa")
-    (tmp_path / "broken").touch()
-    with pair_with_one_device(tmp_path) as cluster:
-        cast(AisexecNode, cluster[2]).install(released())
-        cluster.start()
-
-        def is_reported() -> bool:
-            return "node2: cannot be fenced" in aisctl(cluster[1], "status", None)
-
-        wait_until(is_reported, 60.0, lambda: cluster[1].log.text(0))
-        (tmp_path / "broken").unlink()
-        wait_until(lambda: not is_reported(), 60.0, lambda: cluster[1].log.text(0))
-        assert cluster[2].running
-        assert "of service" not in cluster[2].log.text(0)
-        assert not (tmp_path / "calls").exists()
 
 
 @pytest.mark.tier("all")

@@ -18,10 +18,6 @@ from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_tools.testing import dev_node
 from libais import kv
 from libais.errors import TooBigError
-from tests.conftest import need
-from tests.harness.cluster import Cluster
-from tests.harness.config_file import Settings
-from tests.harness.released import BUILD_TIMEOUT, released
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -144,25 +140,3 @@ with libais.connect(timeout={TIMEOUT}) as cluster:
         print(error)
 """
     return node.run([sys.executable, "-c", program], 2 * TIMEOUT).strip()
-
-
-@pytest.mark.tier("all")
-@pytest.mark.timeout(BUILD_TIMEOUT + 240)
-def test_release_140_joins_a_store_with_long_values_and_brings_its_limit(tmp_path):
-    need("aaa")
-    with Cluster("aaa", tmp_path, Settings(totem={"token": 3000})) as cluster:
-        cluster.start()
-        run(cluster[1], "store.list()")  # a store begins only with all nodes
-        cluster[3].stop()
-        run(cluster[1], "store.put('k', long)")
-        cluster[3].install(released())
-        for _ in "transferred", "restarted":
-            cluster[3].start()
-            cluster.wait_formed()
-            assert run(cluster[3], "print(store.get('k').value == long)") == "True"
-            assert "while a node runs release 1.4.0" in run(cluster[1], "store.put('l', long)")
-            assert run(cluster[1], "store.put('l', long[:999_000])") == ""
-            assert run(cluster[3], "print(len(store.get('l').value))") == "999000"
-            cluster[3].stop()
-        assert run(cluster[1], "store.put('l', long)") == ""
-        assert run(cluster[2], "print(store.get('l').value == long)") == "True"

@@ -17,7 +17,8 @@ from typing import cast
 import pytest
 
 from aisexec.exit_codes import ExitCode
-from libais import ckpt, cpg, errors, lck, msg
+from aisexec.services.ledger.storage import LEDGER_FILE
+from libais import ckpt, cmap, cpg, errors, kv, lck, msg
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -25,7 +26,7 @@ from tests.harness.fence import Fence
 from tests.harness.inside import inside
 from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.power import lose_power
-from tests.harness.released import BUILD_TIMEOUT, FIRST, REFUSED, released
+from tests.harness.released import BUILD_TIMEOUT, FIRST, PREVIOUS, REFUSED, released
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.executed]
@@ -192,6 +193,27 @@ def check_cron_job(cluster: Cluster, done: Path) -> None:
     assert done.read_text() == "done\n"
 
 
+def start_with_service(cluster: Cluster, notes: Path) -> None:
+    """Start all nodes with one service, which records its starts and stops in `notes`."""
+    notes.touch()
+    for node in cluster.nodes.values():
+        run = f"{sys.executable} -I -S {ACTIVE} {notes}"
+        (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
+    cluster.start()
+    wait_until(notes.read_text, TIMEOUT, "the service starts")
+
+
+def check_old_program(node: Node, checkout: Path) -> None:
+    """Check that a program works with the client library of an earlier release."""
+    done = node.popen([python_of(checkout), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
+    assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
+
+
+def protocol_level(node: Node) -> object:
+    with inside(node), cmap.Handle() as keys:
+        return keys.get("runtime.aisexec.protocol_level").plain
+
+
 @pytest.mark.alone
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 @pytest.mark.parametrize(("transport", "restart"), [("knet", True), variant("udpu", False)])
@@ -202,18 +224,12 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
     old = released()
     totem = {"token": RESTART_TOKEN, "token_coefficient": 0}
     settings = Settings(transport, totem, quorum={"provider": "corosync_votequorum"}, checkout=old)
-    cluster = new_cluster("aaa", settings)
-    notes = tmp_path / "notes"
-    notes.touch()
-    for node in cluster.nodes.values():
-        run = f"{sys.executable} -I -S {ACTIVE} {notes}"
-        (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
-    cluster.start()
+    cluster, notes = new_cluster("aaa", settings), tmp_path / "notes"
+    start_with_service(cluster, notes)
     assert all(str(old) in Path(f"/proc/{node.pid}/maps").read_text() for node in cluster.nodes.values())
     with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state", durable=True)["kept"] = b"from the beginning"
 
-    wait_until(notes.read_text, TIMEOUT, "the service starts")
     jobs = Jobs()
     with inside(cluster[2]), msg.Handle(retry_for=TIMEOUT) as service:
         service.open("jobs", create=True, persistent=True, durable=True).close()
@@ -234,6 +250,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
+        assert protocol_level(cluster[nodeid]) == (3 if nodeid == 3 else 2)
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
@@ -242,8 +259,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
     assert not jobs.wrong
     assert sorted(jobs.read) == sorted(jobs.sent)
     for node in cluster.nodes.values():
-        done = node.popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
-        assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
+        check_old_program(node, old)
     wait_until(lambda: not notes.read_text().splitlines()[-1].startswith("ends"), TIMEOUT, notes.read_text)
     assert "twice" not in notes.read_text()
     if restart:
@@ -259,12 +275,7 @@ def old_pair(new_cluster: NewCluster, notes: Path, fence: Fence) -> Cluster:
     """Start two servers of the previous release, with a fence device and one service."""
     totem, quorum = {"token": RESTART_TOKEN}, {"provider": "corosync_votequorum", "two_node": 1}
     cluster = new_cluster("aa", Settings("knet", totem, quorum, extra=fence.section, checkout=released()))
-    notes.touch()
-    for node in cluster.nodes.values():
-        run = f"{sys.executable} -I -S {ACTIVE} {notes}"
-        (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
-    cluster.start()
-    wait_until(notes.read_text, TIMEOUT, "the service starts")
+    start_with_service(cluster, notes)
     return cluster
 
 
@@ -344,9 +355,8 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
     return cluster
 
 
-@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("commit", [FIRST, REFUSED])
+@pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commit: str) -> None:
     old = released(commit)
     cluster = mixed_cluster(new_cluster, old, [3])
@@ -355,20 +365,77 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster, commi
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.4\.0", TIMEOUT)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.5\.0", TIMEOUT)
     cluster.wait_formed((1, 2))
-    # The client library of that release still works.
-    done = cluster[1].popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
-    assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
+    check_old_program(cluster[1], old)
 
 
-@pytest.mark.tier("all")
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
-    cluster = mixed_cluster(new_cluster, released(FIRST), [1, 2])
+@pytest.mark.parametrize("commit", [REFUSED, variant(FIRST)])
+def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster, commit: str) -> None:
+    cluster = mixed_cluster(new_cluster, released(commit), [1, 2])
     cluster[3].launch()
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
-    assert "upgrade it to 1.4.0 first" in cluster[3].log.text()
+    assert "upgrade through 1.5.0, or with all nodes stopped" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
     with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0
+
+
+def outdated_cluster(new_cluster: NewCluster, notes: Path) -> Cluster:
+    """Start three nodes of release 1.4.0, with a service, a durable checkpoint and a key."""
+    totem, quorum = {"token": RESTART_TOKEN, "token_coefficient": 0}, {"provider": "corosync_votequorum"}
+    cluster = new_cluster("aaa", Settings("knet", totem, quorum, checkout=released(REFUSED)))
+    start_with_service(cluster, notes)
+    with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle, kv.Handle(retry_for=TIMEOUT) as store:
+        handle.mapping("state", durable=True)["kept"] = b"from the beginning"
+        store.put("kept", b"too")
+    return cluster
+
+
+def check_state_and_failover(cluster: Cluster, notes: Path) -> None:
+    """Check the state of `outdated_cluster`, the programs of its release, and a takeover without a fence."""
+    check_checkpoint(cluster, b"upgraded")
+    with inside(cluster[2]), kv.Handle(retry_for=TIMEOUT) as store:
+        entry = store.get("kept")
+    assert entry is not None
+    assert entry.value == b"too"
+    check_old_program(cluster[3], released(REFUSED))
+    files = [node.state_dir / LEDGER_FILE for node in cluster.nodes.values()]
+    wait_until(lambda: all('"is_doubted": false' in one.read_text() for one in files), TIMEOUT, "no doubt")
+    wait_until(lambda: starts(notes)[-1] == "begins", TIMEOUT, notes.read_text)
+    before = starts(notes).count("begins")
+    lose_power(cluster, cluster[1])
+    wait_until(lambda: starts(notes).count("begins") > before, 2 * TIMEOUT, notes.read_text)
+    assert "twice" not in starts(notes)
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_outdated_cluster_upgrades_with_all_nodes_stopped(new_cluster: NewCluster, tmp_path: Path) -> None:
+    cluster = outdated_cluster(new_cluster, notes := tmp_path / "notes")
+    for node in cluster.nodes.values():
+        node.signal(signal.SIGTERM)
+    for node in cluster.nodes.values():
+        node.wait()
+        cast(AisexecNode, node).install(None)
+    cluster.start()
+    check_state_and_failover(cluster, notes)
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(2 * BUILD_TIMEOUT + 120)
+def test_outdated_cluster_upgrades_through_the_previous_release(
+    new_cluster: NewCluster, tmp_path: Path
+) -> None:
+    """The service keeps running under the guard of release 1.4.0."""
+    checkouts = released(PREVIOUS), None
+    cluster = outdated_cluster(new_cluster, notes := tmp_path / "notes")
+    for checkout, node in itertools.product(checkouts, cluster.nodes.values()):
+        node.signal(signal.SIGRTMIN)
+        node.wait()
+        cast(AisexecNode, node).install(checkout)
+        cluster.start()
+        check_checkpoint(cluster, b"%d" % node.nodeid)
+    assert starts(notes) == ["begins"]
+    check_state_and_failover(cluster, notes)

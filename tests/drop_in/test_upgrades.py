@@ -13,10 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.version import OLDEST_PEER
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package, this_release
 from tests.drop_in.debian import DebianMachine
 from tests.drop_in.readers import NUMBERS, SUBNET, Page, Site, file_name
+from tests.harness.released import PREVIOUS
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(6000)
@@ -25,9 +27,6 @@ pytestmark = pytest.mark.timeout(6000)
 NAMES = ("alpha", "beta", "gamma")
 THREE = "Nodes:            3"
 TIMEOUT = 120.0
-
-FROM = {"1278ca87": "1.5.0", "394ec47f": "1.4.0"}
-"""The commit and version of each release from which a rolling upgrade is supported."""
 
 NODE = """
     node {{
@@ -142,12 +141,11 @@ def wait_whole(site: Site) -> None:
 
 
 class Old:
-    """A cluster that runs an earlier release, with one service and one Pacemaker resource."""
+    """A cluster that runs the previous release, with one service and one Pacemaker resource."""
 
-    def __init__(self, commit: str, site: Site) -> None:
-        self.commit = commit
+    def __init__(self, site: Site) -> None:
         self.site = site
-        install_old(site, released_package(commit), CONFIGURATION)
+        install_old(site, released_package(PREVIOUS), CONFIGURATION)
         wait_whole(site)
         self.home = self._create_resource()
         self._create_service()
@@ -173,17 +171,17 @@ class Old:
         assert self.site.machines[self.home].run("stat --format=%y /run/Dummy-kept.state").startswith("2020")
 
 
-@pytest.fixture(scope="module", params=FROM)
-def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Old]:
+@pytest.fixture(scope="module")
+def old(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Old]:
     if reason := debian.missing():
         pytest.skip(reason)
     release = this_release()
     if release not in debian.RELEASES:
         pytest.skip(f"needs Debian {' or '.join(debian.RELEASES)}")
-    released_package(request.param)
+    released_package(PREVIOUS)
     site = Site(release, tmp_path_factory.mktemp("site"), NAMES, package_for(release), "pcs")
     try:
-        yield Old(request.param, site)
+        yield Old(site)
     finally:
         site.close()
 
@@ -216,5 +214,5 @@ def test_rolling_downgrade_keeps_the_resource_running(old: Old) -> None:
     for name in NAMES:
         old.site.machines[name].run("cp /root/old/aisexec_*.deb /root/aisexec_1.5.0_amd64.deb")
         replace(page, name, "apt-get install --allow-downgrades")
-        assert FROM[old.commit] in page.type("aisexec -v", name)
+        assert OLDEST_PEER in page.type("aisexec -v", name)
     old.check_resource()

@@ -1,6 +1,6 @@
 """Builds earlier releases from this repository's history, so that tests can run them beside today's code.
 
-    python -m tests.harness.released     builds the previous release now, and not when a test first needs it
+    python -m tests.harness.released     builds the last two releases now, instead of during the tests
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from tests.harness.node import ROOT
 FIRST = "d3b7395"
 """Release 0.1.0."""
 
-REFUSED = "1fd51e7"
-"""Release 1.3.4, the newest one that cannot share a ring with this one."""
+REFUSED = "394ec47f"
+"""Release 1.4.0, the newest one that cannot share a ring with this one."""
 
-PREVIOUS = "394ec47f"
-"""Release 1.4.0, from which a rolling upgrade is supported."""
+PREVIOUS = "1278ca87"
+"""Release 1.5.0, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
 """The timeout in seconds for one build on a busy machine."""
@@ -71,6 +71,7 @@ def _make_environment(checkout: Path) -> None:
 
 if __name__ == "__main__":
     try:
-        released()
+        released(PREVIOUS)
+        released(REFUSED)
     except pytest.skip.Exception as missing:
         print(f"The upgrade tests will be skipped. Each {missing}")

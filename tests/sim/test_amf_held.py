@@ -261,7 +261,7 @@ def test_shutdown_does_not_wait_for_ever_for_a_dependent_on_another_node():
     assert cluster.runs("web", "beta", within=2.0)
 
 
-def test_shutdown_sends_no_new_message_to_a_member_of_release_140(monkeypatch):
+def test_shutdown_has_no_handover_beside_a_member_without_a_ledger(monkeypatch):
     monkeypatch.setattr(Ledger, "all_report", lambda self, members: False)
     cluster = pair(WEB + SLOW)
     shut_down(cluster, 10)

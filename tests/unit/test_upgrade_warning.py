@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from aisexec.config.explain import NO_FAILOVER
+from aisexec.node.outdated import ADVICE
 from aisexec.services.failover.amf.cluster.restarts import INTERRUPTS
+from aisexec.version import OLDEST_PEER
 
 ROOT = Path(__file__).parents[2]
 WARNING = f"Warning: {INTERRUPTS} the services on alpha, because of this."
@@ -19,7 +21,13 @@ SCRIPTS = {"deb": ((ROOT / "debian" / "aisexec.preinst").read_text(), "upgrade")
 @pytest.mark.parametrize("package", SCRIPTS)
 @pytest.mark.parametrize(
     ("status", "version", "said"),
-    [(WARNING, "1.5.0", WARNING), ("healthy", "1.4.0", "1.4.0 cannot tell"), ("healthy", "1.5.0", "")],
+    [
+        (WARNING, OLDEST_PEER, WARNING),
+        ("healthy", "1.3.4", ADVICE),
+        (WARNING, "1.4.0", ADVICE),
+        ("healthy", OLDEST_PEER, ""),
+        ("", "", ""),
+    ],
 )
 def test_package_warns_before_an_upgrade(tmp_path, package, status, version, said):
     answers = {"aisctl": status, "corosync-cmapctl": f"runtime.aisexec.version (str) = {version}"}

@@ -68,9 +68,7 @@ OF_STORE: Final = {
     Error.TOO_MANY_REQUESTS: _etcd(Code.RESOURCE_EXHAUSTED, "too many requests"),
     Error.NO_QUORUM: _etcd(Code.UNAVAILABLE, "no leader"),
     Error.TIMEOUT: _etcd(Code.UNAVAILABLE, "request timed out"),
-    Error.UNSUPPORTED: Status(
-        Code.UNAVAILABLE, "aisexec: the store needs a quorum provider, and release 1.4 or later on all nodes"
-    ),
+    Error.UNSUPPORTED: Status(Code.UNAVAILABLE, "aisexec: the store needs a quorum provider"),
 }
 TOO_LARGE: Final = OF_STORE[Error.TOO_LARGE]
 TOO_MANY_REQUESTS: Final = OF_STORE[Error.TOO_MANY_REQUESTS]

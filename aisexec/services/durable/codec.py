@@ -13,7 +13,7 @@ from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError
 
 VERSION_MARKER: Final = 0
-"""A node id that no node has. Release 1.4.0 refuses a STATUS that does not list it as off."""
+"""A node id that no node has. The format of a STATUS requires that it is listed as off."""
 
 VOTER_SETS_MAX: Final = 64
 """Maximum number of voter sets that are decoded for one view."""

@@ -254,7 +254,7 @@ class Durable(Service):
         replica = ReplicaStatus(writer.view, writer.complete, writer.position, is_current, off)
         return Status(
             replica,
-            current_voters(self.context)._replace(tie_breaker=0),  # no view depends on who wins a tie
+            current_voters(self.context),
             self.context.wall_time // 1_000_000_000,
             self.context.quorate,
             self._wanted or any(owner.needs_journal for owner in self._owners),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import zlib
 from collections.abc import Set
 from typing import NamedTuple
 
@@ -28,8 +27,6 @@ class VoterSet(NamedTuple):
     """The votes of the quorum device."""
     two_node: bool = False
     """True if each node has quorum by itself."""
-    tie_breaker: int = 0
-    """A digest of the settings of `auto_tie_breaker`, or zero without it. Release 1.4.0 compares it."""
 
     @property
     def nodes(self) -> frozenset[int]:
@@ -46,12 +43,12 @@ class VoterSet(NamedTuple):
         """All votes of the cluster, including those of the quorum device."""
         return max(self.expected, self.of(self.nodes) + self.device)
 
-    def covers(self, nodes: Set[int], *, with_device: bool = False) -> bool:
+    def covers(self, nodes: Set[int]) -> bool:
         """Return True if all other votes together cannot have quorum, so that every quorum has one of these.
         """
         listed = self.nodes
         unlisted = min(len(nodes - listed), self.total - self.of(listed) - self.device)  # expected ones only
-        return self.total - self.of(nodes & listed) - unlisted - self.device * with_device < self.needed
+        return self.total - self.of(nodes & listed) - unlisted < self.needed
 
 
 def is_two_node_set(context: Context) -> bool:
@@ -71,12 +68,7 @@ def voters(context: Context) -> VoterSet:
         needed = min(needed, max(1, device + min((count for _, count in votes), default=1)))
     if is_two_node_set(context):  # votequorum counts the nodes that are present, and not the nodelist
         needed = 1
-    return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node, _tie(options))
-
-
-def _tie(options: QuorumOptions) -> int:
-    settings = int(options.configured_tie_breaker), options.tie_breaker_nodes
-    return 1 + zlib.crc32(repr(settings).encode()) // 2 if any(settings) else 0
+    return VoterSet(tuple(sorted(votes)), options.expected_votes, needed, device, two_node)
 
 
 def current_voters(context: Context) -> VoterSet:

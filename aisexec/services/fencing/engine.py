@@ -1,8 +1,8 @@
 """The fence monitor: shares the results of device tests and the history of fence actions among the members.
 
 Only status, history and alerts read the reports, so they do not change what the ledger decides. It is a
-service of its own because release 1.4.0 and corosync silently drop the messages of a service that they do not
-have. It takes no part in synchronisation, which a failover waits for.
+service of its own because corosync silently drops the messages of a service that it does not have.
+It takes no part in synchronisation, which a failover waits for.
 """
 
 from __future__ import annotations

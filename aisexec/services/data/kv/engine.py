@@ -145,7 +145,7 @@ class KeyValue(KeyValueSocket):
         """The serial number and the bytes of each member's BEGINNING, until its next call or ring."""
         self._sources = frozenset[int]()
         self._haves: dict[int, Have] = {}
-        self._revisions: dict[int, int | None] = {}
+        self._revisions: dict[int, int] = {}
         self._source = 0
         """The node that sends its store in a transfer."""
         self._receiver: Receiver | None = None
@@ -233,7 +233,7 @@ class KeyValue(KeyValueSocket):
                 self._on_work(function, sender, reader)
             elif function is Function.HAVE:
                 *stamp, compacted = reader.fields(HAVE)
-                revision = reader.fields(REVISION)[0] if reader.at < size else None
+                revision = reader.fields(REVISION)[0]
                 self._on_have(sender, Have(Stamp(*stamp), compacted), revision)
             elif function is Function.PART:
                 self._on_part(sender, reader.take(1) != b"\0", reader.take(size - reader.at))
@@ -310,7 +310,7 @@ class KeyValue(KeyValueSocket):
             self._clients.calls.on_quorum_lost()
             self._clients.end_watches(Error.NO_QUORUM)
 
-    def _on_have(self, sender: int, have: Have, revision: int | None) -> None:
+    def _on_have(self, sender: int, have: Have, revision: int) -> None:
         if self._phase is not Phase.COMPARING or sender not in self._nodes:
             return
         haves = self._haves
@@ -329,8 +329,7 @@ class KeyValue(KeyValueSocket):
             self._parts.enqueue(messages.pack(Function.PART, self._ring_seq, part) for part in parts)
 
     def _needs_only_history(self, nodeid: int) -> bool:
-        revision = self._revisions[nodeid]
-        return revision is not None and self.replica.store.follows_from(self._haves[nodeid].stamp, revision)
+        return self.replica.store.follows_from(self._haves[nodeid].stamp, self._revisions[nodeid])
 
     def _on_part(self, sender: int, is_last: bool, data: bytes) -> None:
         if self._phase is not Phase.TRANSFERRING or sender != self._source:

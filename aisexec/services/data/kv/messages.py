@@ -37,7 +37,7 @@ EXPIRE: Final = struct.Struct("<qQ")
 HAVE: Final = struct.Struct("<QQQq")
 """The stamp of the sender's store, and the revision at which its history begins."""
 REVISION: Final = struct.Struct("<q")
-"""The revision of that store, which follows HAVE. Release 1.4.0 neither sends nor reads it."""
+"""The revision of that store, which follows HAVE."""
 
 
 _IDS: Final = tuple(exec_id(SERVICE, function) for function in Function)

@@ -222,7 +222,7 @@ def decode_leave(data: bytes) -> Leave:
 
 
 def decode_set_claim(data: bytes) -> SetClaim:
-    """Decode a SetClaim. An unknown claim value counts as EVERYTHING, as it does in release 1.4.0."""
+    """Decode a SetClaim. An unknown claim value counts as EVERYTHING."""
     op = _OP.unpack_from(data)
     return SetClaim(op[_TIME], op[_SERIAL], _CLAIMS.get(op[_DETAIL], Claim.EVERYTHING), op[_NODEID])
 

@@ -272,7 +272,7 @@ class Table:
             self.restricted_to = None
         elif self.reported is not None:
             self.restricted_to = self.reported
-        elif self.restricted_to is None:  # a member of release 1.4.0 takes the table for the members' reports
+        elif self.restricted_to is None:  # a member without a ledger takes the table for the members' reports
             held = filter(self._is_held_by_member, self.resources.values())
             self.restricted_to = {resource.name: resource.exclusive or upgrades for resource in held}
         for resource in list(self.resources.values()) if allowed else ():

@@ -25,7 +25,7 @@ from aisexec_ipc.layouts.msg import MSG_ATTRIBUTES, MSG_THRESHOLDS, PRIORITIES, 
 from aisexec_ipc.layouts.sa import NAME_MAX
 
 PROTOCOL_VERSION: Final = 3
-"""The version of the merge rules. Release 1.4.0 refuses a node that announces a lower one."""
+"""The version of the merge rules."""
 
 PID_MAX: Final = 2**32 - 1
 

@@ -100,7 +100,7 @@ class NodeIdle(NamedTuple):
 
 
 class NodeStopping(NamedTuple):
-    """The sender is shutting down, so its services are to move. Release 1.4.0 does not know this message."""
+    """The sender is shutting down, so its services are to move."""
 
     ring: int
 
@@ -279,7 +279,7 @@ class TroubleReport(NamedTuple):
     has_failed: bool = False
     """True if a component has failed or is not running. False if the unit works despite the problem."""
     is_unknown: bool = False
-    """True if the sender's guard has not reported what runs. Release 1.4.0 ignores this flag."""
+    """True if the sender's guard has not reported what runs."""
 
 
 # Replicas.

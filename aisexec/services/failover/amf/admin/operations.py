@@ -133,7 +133,7 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
     cluster, (entity, instance) = table.cluster, command.target
     group = cluster.groups[cluster.instances[instance].group] if entity is Entity.INSTANCE else None
     if group is None or not table.guards_replicas(group):
-        text = "this needs a service with one primary, a quorum provider and release 1.4.0 on all members"
+        text = "this needs a service with one primary, and a quorum provider on all members"
         return Verdict(CsError.BAD_OPERATION, text)
     units = (cluster.units[number] for number in group.units)
     unit = next((one for one in units if one.nodeid == command.destination), None)

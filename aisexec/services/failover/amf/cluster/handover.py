@@ -45,7 +45,7 @@ class Handover:
     def begin(self) -> None:
         """Send `NodeStopping`, which asks the cluster to move this node's services.
 
-        There is no handover if a member runs release 1.4.0, which does not know that message.
+        There is no handover if a member has no quorum provider.
         """
         status, host = self._status, self._local.host
         if self._runs_proxied:

@@ -64,7 +64,7 @@ class NodeStatus:
     all_report: bool = False
     """True if every participating member sends `Keep` messages to report which services it holds.
 
-    A member of release 1.4.0 sends no such reports. If one is present, the table's assignments are used
+    A member without a ledger sends no such reports. If one is present, the table's assignments are used
     instead of the reports.
     """
     in_maintenance: bool = False

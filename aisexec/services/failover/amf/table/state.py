@@ -70,8 +70,7 @@ class Table:
     """False if some member has no quorum provider, and therefore no ledger.
 
     In that case node fitness, placement preferences and replica records are disabled. Administrative state
-    files are not merged setting by setting either: the newest file replaces all others. These rules match
-    release 1.4.0, because both releases must compute the same table during a rolling upgrade.
+    files are not merged setting by setting either: the newest file replaces all others.
     """
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""

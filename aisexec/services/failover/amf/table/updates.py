@@ -93,8 +93,8 @@ def adopt_running(
     A unit is told to stop if another unit may already be active for its instance.
 
     While `Table.retained` limits what this partition may run, the node's active instances must be added to
-    that set. The node normally does so by sending `Keep`, but release 1.4.0 does not send that message. If
-    `retains` is set, this function adds them instead.
+    that set. The node normally does so by sending `Keep`, but not in a ring with a member that has no
+    ledger. `retains` is set then, and this function adds them instead.
     """
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
@@ -169,8 +169,8 @@ def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
 def retain_active(table: Table) -> None:
     """Restrict this partition to the instances that the table shows as possibly active on its members.
 
-    Normally each member reports its own instances with `Keep`. A member that runs release 1.4.0 or has no
-    ledger sends no `Keep`, so a ring with such a member uses this function instead.
+    Normally each member reports its own instances with `Keep`. A member that has no ledger sends no
+    `Keep`, so a ring with such a member uses this function instead.
     """
     if table.retained is None:
         table.retained = frozenset(
