@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode, FatalError
+from aisexec.services.base.machine import DiskAge
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX, RING_SEQ_SKIP
 
 JOURNAL_FOLDER: Final = "journal"
@@ -85,13 +86,14 @@ class RingIdFile:
         lacked it, even if the first start on a new disk has crashed.
         """
         marker = os.path.join(os.path.dirname(self.path), name)
-        if os.path.exists(self.path):
-            return os.path.exists(marker)
-        self._marker, is_missing = marker, not os.path.exists(marker)
-        with suppress(OSError):  # `load` reports an unwritable directory
-            self._create_marker()
-            self.is_first_start = is_missing
-        return True
+        has_ring_id = os.path.exists(self.path)
+        age = DiskAge.of(has_ring_id=has_ring_id, has_ledger_file=os.path.exists(marker))
+        if not has_ring_id:
+            self._marker = marker
+            with suppress(OSError):  # `load` reports an unwritable directory
+                self._create_marker()
+                self.is_first_start = age.is_first_start
+        return age.has_new_disk
 
     def _create_marker(self) -> None:
         if self._marker is not None:

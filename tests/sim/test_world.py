@@ -101,9 +101,9 @@ def test_power_cut_takes_ring_ids_back_but_keeps_stored_files() -> None:
     own = [one for one in network.history.records if one.incarnation[0] == 1]
     highest = max(one.ring_seq for one in own if isinstance(one, Stored) and one.at < 5)
     assert [one.ring_seq for one in own if isinstance(one, Started)][-1] < highest
-    assert (machine.has_new_disk, machine.load("file")) == (False, b"content")
+    assert (machine.is_first_start, machine.load("file")) == (False, b"content")
     network.run(8.5, simulation.events_max)
-    assert (machine.has_new_disk, machine.load("file")) == (True, b"")
+    assert (machine.is_first_start, machine.load("file")) == (True, b"")
 
 
 def test_job_that_runs_nowhere_is_a_violation() -> None:

@@ -9,6 +9,18 @@ from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.base.programs import NoPrograms, Programs
 
 
+class DiskAge(NamedTuple):
+    """What the files in the state directory show to a starting daemon. `Machine` describes the fields."""
+
+    has_new_disk: bool = False
+    is_first_start: bool = False
+
+    @classmethod
+    def of(cls, *, has_ring_id: bool, has_ledger_file: bool) -> DiskAge:
+        """Judge by the two files. A daemon creates an empty ledger file before it creates the ring id."""
+        return cls(has_ledger_file or not has_ring_id, not (has_ledger_file or has_ring_id))
+
+
 class Memory(NamedTuple):
     """Total and free bytes of RAM and swap space combined."""
 

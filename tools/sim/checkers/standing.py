@@ -10,9 +10,10 @@ from collections.abc import Collection, Mapping
 from math import inf
 from typing import Final
 
+from aisexec.config.types.lease_length import STOPPING
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import Tenure, index
-from aisexec_tools.sim.cluster.history import History, Incarnation, Reconfigured
+from aisexec_tools.sim.cluster.history import History, Incarnation, Reconfigured, Started
 from aisexec_tools.sim.cluster.machine import host_name
 
 TERM_TIME: Final = 1.0
@@ -103,7 +104,7 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
         return not (history.fences_broken or lacks_required_fence(history, members))
     if history.votes is not None and (history.votes.two_node or history.votes.unlisted):
         return False
-    if _has_had_maintenance(history) or _began_with_doubt(history):
+    if _has_had_maintenance(history):
         return False
     empty = history.disks_lost.intersection(members) | _latecomers(history, members)
     with_ledger = (one for one in _final_tenures(history) if one.incarnation[0] not in history.corosync)
@@ -115,26 +116,6 @@ def may_take_over(history: History, members: Collection[int]) -> bool:
 def lacks_required_fence(history: History, members: Collection[int]) -> bool:
     """Return True if fencing is required, and an absent node may be in maintenance and so is not fenced."""
     return history.requires_fence and _has_had_maintenance(history, weights(history).keys() - members)
-
-
-def _began_with_doubt(history: History) -> bool:
-    """Return True if the first ring that lasted had a restarted member, and no lasting ring had all nodes.
-
-    That member has a ring id but no charter, as if its ledger file were lost. By rule EMPTY the cluster is
-    then not new.
-    """
-    indexed = index(history)
-    tenures = [one for own in indexed.tenures.values() for one in own if may_have_quorum(history, one)]
-    lasting = [
-        one
-        for one in tenures
-        if one.synchronised_at is not None
-        and one.synchronised_at + TERM_TIME <= min(one.left_at, indexed.until(one.incarnation))
-    ]
-    if not lasting or any(set(one.members) >= weights(history).keys() for one in lasting):
-        return False
-    first = min(lasting, key=lambda one: one.at).ring
-    return any(one.incarnation[1] for one in lasting if one.ring == first)
 
 
 def _latecomers(history: History, members: Collection[int]) -> set[int]:
@@ -180,6 +161,9 @@ def must_have_taken_over(history: History, at: float) -> bool:
     if not tenures or not must_serve(history):
         return False
     formed = max(inf if one.synchronised_at is None else one.synchronised_at for one in tenures)
+    # A restarted daemon joins no term while the clients of its predecessor may still be stopping.
+    restarts = (one.at for one in history.records if isinstance(one, Started) and one.ring_seq)
+    formed = max(formed, max(restarts, default=-inf) + STOPPING)
     if set(history.alive) >= weights(history).keys():
         return formed + TERM_TIME <= at
     if history.votes is not None and history.votes.device and not is_majority(history, history.alive):

@@ -119,6 +119,14 @@ class Disk:
         """Return the content of a small file, which is empty if the file does not exist."""
         return self._files.get(name, b"")
 
+    def has(self, name: str) -> bool:
+        """Return True if a small file exists, even if it is empty."""
+        return name in self._files
+
+    def create(self, name: str) -> None:
+        """Create an empty small file, unless it exists."""
+        self._files.setdefault(name, b"")
+
     def store(self, name: str, content: bytes) -> None:
         """Write a small file. It survives a power cut only after its sync, a moment later."""
         if self._clock.now < self._full_until:

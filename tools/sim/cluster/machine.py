@@ -23,9 +23,6 @@ class SimulatedMachine(NoMachine):
     has_earlier_guard = False
     """True if the guard held something when the daemon started."""
 
-    has_new_disk = is_first_start = False
-    """True if the daemon started without a ring id file."""
-
     def __init__(self, nodeid: int, zero: float) -> None:
         """Create a host whose monotonic clock reads `zero` at the start of the run."""
         super().__init__()

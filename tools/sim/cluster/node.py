@@ -16,10 +16,12 @@ from aisexec.icmap import u32
 from aisexec.node.effects import NodesLearned, ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.base.links import Links
+from aisexec.services.base.machine import DiskAge
 from aisexec.services.base.programs import ProgramEvent
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.durable.engine import Durable
+from aisexec.services.ledger.storage import LEDGER_FILE
 from aisexec.totem.core import State
 from aisexec.totem.limits import RING_SEQ_SKIP
 from aisexec.totem.settings import Settings
@@ -188,7 +190,7 @@ class Node:
         self.clients.on_node_start()
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
-        self.machine.has_new_disk = self.machine.is_first_start = not self.disk.ring_seq
+        self.machine.has_new_disk, self.machine.is_first_start = self._mark_new_disk()
         self.disk.sync_files()
         self._load_ring_seq()
         self_fences = self.options.keys.get(SELF_FENCE_KEY) == icmap.text("yes") and not self.is_corosync
@@ -203,6 +205,15 @@ class Node:
         self.guard.on_executive_started()
         self.process.do(self.runner.start)
         self._start_device()
+
+    def _mark_new_disk(self) -> DiskAge:
+        """Create an empty ledger file on a disk without a ring id, like aisexec.host.state."""
+        if self.is_corosync or not self.options.votequorum:
+            return DiskAge()
+        age = DiskAge.of(has_ring_id=bool(self.disk.ring_seq), has_ledger_file=self.disk.has(LEDGER_FILE))
+        if not self.disk.ring_seq:
+            self.disk.create(LEDGER_FILE)
+        return age
 
     def _load_ring_seq(self) -> None:
         """Create the ring id file, or skip the numbers that a power cut took back, like aisexec.host.state.
