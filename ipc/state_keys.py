@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 AWAITED_KEY: Final = "runtime.aisexec.durable_waits_for"
-"""The nodes that may have newer state, or OTHERS if their ids are unknown."""
+"""The absent nodes that may have newer state, or OTHERS if their ids are unknown.
+
+If durable state waits although no absent node can help, it has the value of LOST_KEY.
+"""
+
+LOST_KEY: Final = "runtime.aisexec.durable_lost_on"
+"""While durable state waits, the members that no longer have their state, which may have been newer."""
 
 DISK_KEY: Final = "runtime.aisexec.durable_disk_error"
 """The error that prevents this node from writing to its disk."""
@@ -21,6 +27,11 @@ def format_nodes(nodes: str) -> str:
     if nodes == OTHERS:
         return "other nodes"
     return f"nodes {nodes}" if " " in nodes else f"node {nodes}"
+
+
+def format_given_up(awaited: str, lost: str) -> str:
+    """Return what a forced resume gives up, from the values of AWAITED_KEY and LOST_KEY."""
+    return f"the lost state of {format_nodes(lost)}" if awaited == lost else format_nodes(awaited)
 
 
 def describe_wait(absent: str, lost: str = "") -> tuple[str, str]:

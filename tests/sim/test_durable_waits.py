@@ -2,11 +2,17 @@
 
 import pytest
 
+from aisexec.icmap import text
 from aisexec.services.durable import agreement, view_change
+from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.engine import Amf
+from aisexec_tools.aisctl import output
+from aisexec_tools.aisctl import state as aisctl_state
+from aisexec_tools.compat import state as compat_state
 from aisexec_tools.sim.checkers.standing import must_have_durable_state
 from aisexec_tools.sim.cluster.run import Simulation, run
 from aisexec_tools.sim.plans.plan import parse
+from libais import cmap
 
 HEAD = "seed 1\nquorum provider=1\nkeys ckpt.durable=*\nheal 20\n0 start 1\n0 start 2\n"
 OPEN = "16 use 1 12 ckpt\n16 ckpt.open 1 12 one end\n"
@@ -101,3 +107,55 @@ CONFIRM_OFF = "15 use 2 11 amf\n15.5 amf.gone 2 11 1\n"
 def test_node_that_is_known_to_be_off_ends_the_wait_except_as_the_manual_says(plan, resumes):
     expected = "Durable state is available." if resumes else "Durable state is waiting for node 1,"
     assert final_state(plan + CONFIRM_OFF).reason.startswith(expected)
+
+
+class Keys:
+    """The cmap handle of the commands, on a simulated node. Durable state resumes when the key is set."""
+
+    def __init__(self, node):
+        self._node, self._has_resumed = node, False
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *error):
+        pass
+
+    def get_string(self, key):
+        return "" if self._has_resumed else self._node.executive.map.text(key)
+
+    def set_string(self, key, value):
+        self._node.executive.map.set(key, text(value))
+        self._node.carry_out()
+        self._has_resumed = True
+
+
+@pytest.mark.tier("ci", after=1)
+@pytest.mark.parametrize("command", ["aisctl", "aisexec-state"])
+@pytest.mark.parametrize(
+    ("plan", "what"),
+    [(THREE + "0 start 3\n3 leave 3\n" + NEW_DISK, "node 3"), (TWO + NEW_DISK, "the lost state of node 2")],
+    ids=["absent node", "all are members"],
+)
+def test_go_on_names_the_absent_node_and_not_the_member_with_a_new_disk(
+    plan, what, command, monkeypatch, capsys
+):
+    simulation, said, states = Simulation(parse(plan), trace=False), [], []
+    node = simulation.network.nodes[1]
+    monkeypatch.setattr(cmap, "Handle", lambda **options: Keys(node))
+    monkeypatch.setattr(output, "confirm", said.append)
+
+    def go_on():
+        node._log = lambda subsystem, priority, line: said.append(line)
+        if command == "aisctl":
+            aisctl_state.go_on.main([], standalone_mode=False)
+            assert said[0].endswith(f"Resume without {what}?")
+        else:
+            assert compat_state.main(["go-on"]) == 0
+
+    simulation.network.later(17, go_on)
+    simulation.network.later(19, lambda: states.append(node.executive.services[Durable.id].is_writable))
+    assert not simulation.run().crash
+    assert capsys.readouterr().out == f"Durable state resumed without {what}.\n"
+    assert f"Resuming durable state without {what} (forced by aisctl state go-on)" in said
+    assert states == [True]

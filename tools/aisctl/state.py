@@ -10,7 +10,6 @@ from typing import Any
 
 import click
 
-from aisexec_ipc.state_keys import format_nodes
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.status import advice_lines
 from aisexec_tools.common import stored
@@ -57,9 +56,8 @@ def go_on() -> None:
                 {"changed": False}, "Durable state is not waiting for any node. Nothing was changed."
             )
             return
-        output.confirm(
-            f"Data that is only on {format_nodes(nodes)} will be lost permanently. Resume without it?"
-        )
+        what = state.given_up(keys, nodes)
+        output.confirm(f"Data that no member has will be lost permanently. Resume without {what}?")
         output.result({"changed": True}, state.resume_without(keys, nodes))
 
 

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from aisexec_ipc.health import durable_health
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, format_nodes
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, LOST_KEY, format_given_up
 from aisexec_tools.common import stored
 from aisexec_tools.common.health import DurableHealth, Health, HealthUnavailable, read_health
 from libais import cmap, quorum
@@ -68,8 +68,8 @@ def query_daemon() -> stored.DaemonStatus:
     """Return the status of the running daemon. Raises CsException if there is none."""
     with cmap.Handle() as keys:
         failure, nodes = _text(keys, DISK_KEY), _text(keys, AWAITED_KEY)
-    if nodes:
-        return stored.DaemonStatus(failure, f"is waiting for {format_nodes(nodes)}")
+        if nodes:
+            return stored.DaemonStatus(failure, f"is waiting for {given_up(keys, nodes)}")
     with suppress(CsException), quorum.Handle() as votes:
         if not votes.getquorate():
             return stored.DaemonStatus(failure, "has no quorum")
@@ -105,8 +105,14 @@ def awaited_nodes(keys: cmap.Handle) -> str:
     return _text(keys, AWAITED_KEY)
 
 
+def given_up(keys: cmap.Handle, nodes: str) -> str:
+    """Return a phrase for what durable state loses if it resumes without the awaited `nodes`."""
+    return format_given_up(nodes, _text(keys, LOST_KEY))
+
+
 def resume_without(keys: cmap.Handle, nodes: str) -> str:
     """Force durable state to resume without the awaited nodes, and return a confirmation. Raises Failure."""
+    what = given_up(keys, nodes)
     keys.set_string(FORCE_RESUME_KEY, nodes)
     deadline = time.monotonic() + GO_ON_TIMEOUT
     while awaited_nodes(keys):
@@ -114,7 +120,7 @@ def resume_without(keys: cmap.Handle, nodes: str) -> str:
             text = f"durable state has not resumed within {GO_ON_TIMEOUT:g} s; see the daemon's log"
             raise stored.Failure(text)
         time.sleep(0.1)
-    return f"Durable state resumed without {format_nodes(nodes)}."
+    return f"Durable state resumed without {what}."
 
 
 def _text(keys: cmap.Handle, key: str) -> str:

@@ -37,8 +37,10 @@ from aisexec_ipc.state_keys import (
     AWAITED_KEY,
     DISK_KEY,
     FORCE_RESUME_KEY,
+    LOST_KEY,
     OTHERS,
     describe_wait,
+    format_given_up,
     format_nodes,
 )
 
@@ -185,6 +187,7 @@ class Durable(Service):
     def start(self) -> None:
         """Publish the status keys."""
         self._publish(AWAITED_KEY, "")
+        self._publish(LOST_KEY, "")
         self._publish(DISK_KEY, "")
         self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
         for key in VOTER_KEYS:  # votes can change without a reload, and the journals have to record them
@@ -202,7 +205,8 @@ class Durable(Service):
         self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
             self._forced = True
-            line = f"Resuming durable state without {format_nodes(nodes)} (forced by aisctl state go-on)"
+            given_up = format_given_up(nodes, _listed(self._agreement.lost))
+            line = f"Resuming durable state without {given_up} (forced by aisctl state go-on)"
             self.context.log(LOG_WARNING, line)
             self._send_status()
 
@@ -367,19 +371,20 @@ class Durable(Service):
 
     @property
     def _awaited(self) -> str:
-        """The value of AWAITED_KEY: the ids of the absent nodes that may have newer state."""
+        """The value of AWAITED_KEY: the nodes that an operator gives up with `aisctl state go-on`."""
         if not self._agreement.waits:
             return ""
-        return _listed(self._agreement.awaited) or OTHERS
+        return _listed(self._agreement.may_return or self._agreement.lost) or OTHERS
 
     def _report(self) -> None:
         """Publish and log why durable state is unavailable, or that it is available again."""
         if self._ledger.decision.is_deciding or self._status_in_flight:
             return  # the ledger's decision may make the wait unnecessary
         agreement, nodes = self._agreement, self._awaited
-        self._publish(AWAITED_KEY, nodes)
         lost = _listed(agreement.lost) if nodes else ""
-        self.reported_wait = _listed(agreement.may_return) if lost else nodes, lost
+        self._publish(LOST_KEY, lost)
+        self._publish(AWAITED_KEY, nodes)
+        self.reported_wait = "" if nodes == lost else nodes, lost
         if nodes:
             warning = " ".join(describe_wait(*self.reported_wait))
         elif agreement.unconfigured and agreement.wanted:
