@@ -22,6 +22,7 @@ from aisexec.diagnostics.refusal import log_refusal
 from aisexec.diagnostics.sampling import Sampler
 from aisexec.exit_codes import ExitCode
 from aisexec.host.daemon import DaemonError, Startup, go_to_background
+from aisexec.host.disk_wait import logging_disk_wait
 from aisexec.host.early_signals import RESTART_SIGNAL, STOP_SIGNALS, defer_stop_signals
 from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.lazy_programs import LazyPrograms
@@ -145,23 +146,26 @@ def _serve(
     early_stops: set[int],
 ) -> int:
     config = active.config
-    state_dir = enter_state_directory(config.system.state_dir, creates=not config.nodes)
-    lock = NodeLock(state_dir)
-    lock.acquire()
-    # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.
-    is_private = socket_directory() is not None
-    if not is_private:
-        set_process_name(sys.argv)
-    blackbox.open(state_dir)
-    raise_open_files(log_main)
-    sweep(log_main)
-    ring_id_file = RingIdFile(state_dir, config.network.nodeid)
-    has_new_disk = bool(config.quorum.provider) and ring_id_file.mark_new_disk(LEDGER_FILE)
-    ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
-    if problem := ring_id_file.problem:
-        log_totem(LOG_WARNING, problem)
-    expected_votes_file = ExpectedVotesFile(state_dir)
-    tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
+    with logging_disk_wait(config.system.state_dir, log_main):
+        state_dir = enter_state_directory(config.system.state_dir, creates=not config.nodes)
+        lock = NodeLock(state_dir)
+        lock.acquire()
+        # A daemon with private sockets runs beside the machine's own, and must not be mistaken for it.
+        is_private = socket_directory() is not None
+        if not is_private:
+            set_process_name(sys.argv)
+        blackbox.open(state_dir)
+        raise_open_files(log_main)
+        sweep(log_main)
+        ring_id_file = RingIdFile(state_dir, config.network.nodeid)
+        has_new_disk = bool(config.quorum.provider) and ring_id_file.mark_new_disk(LEDGER_FILE)
+        ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
+        if problem := ring_id_file.problem:
+            log_totem(LOG_WARNING, problem)
+        expected_votes_file = ExpectedVotesFile(state_dir)
+        tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
+        files = StoredFiles(lambda text: log_main(LOG_WARNING, text))
+        files.load(LEDGER_FILE)  # the first file that is read also syncs the directory
     keys = configuration_keys(active.loaded, config)
     options = replace(executive_options(config, tracked_votes), keys=keys)
     options = replace(options, path=active.path, files=active.loaded.texts)
@@ -172,10 +176,9 @@ def _serve(
         nodeid, links = network.nodeid, transport.links
         return Executive(config.totem, nodeid, ring_seq, options, buffers, machine, links)
 
-    run_in_loop = gevent.get_hub().loop.run_callback_threadsafe
-
-    files = StoredFiles(lambda text: run_in_loop(log_main, LOG_WARNING, text))
     machine = LocalMachine(files=files)
+    machine.state_dir = state_dir
+    machine.writers += ring_id_file.file.writer, expected_votes_file.file.writer
     machine.has_new_disk, machine.is_first_start = has_new_disk, ring_id_file.is_first_start
 
     def token_timeout() -> float:
@@ -235,6 +238,8 @@ def _serve(
     conflicts.close()
     programs.close()
     journal.close()
+    ring_id_file.file.close()
+    expected_votes_file.file.close()
     files.close()
     if driver.exit_code:
         blackbox.dump()
@@ -280,7 +285,7 @@ def _watch_signals(
 
 def _dump_state(driver: Driver, logger: Logger, blackbox: Blackbox) -> None:
     _log_counters(driver, logger)
-    blackbox.dump()
+    blackbox.dump_in_thread()
 
 
 def _log_counters(driver: Driver, logger: Logger) -> None:

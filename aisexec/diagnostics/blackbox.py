@@ -52,7 +52,7 @@ class Blackbox:
         self._writing = threading.Lock()
         self._in_thread = False
         self._once_more = False
-        self._requested_dump = RateLimitedAction(self._dump_in_thread)
+        self._requested_dump = RateLimitedAction(self.dump_in_thread)
 
     def __enter__(self) -> Blackbox:
         return self
@@ -127,7 +127,7 @@ class Blackbox:
         else:
             self._log(LOG_NOTICE, f"Flight data is in {written}: corosync-blackbox --file {written}")
 
-    def _dump_in_thread(self) -> None:
+    def dump_in_thread(self) -> None:
         """Dump in a thread, so that a large recording or a slow disk does not delay the token."""
         recorder = self._recorder
         if recorder is None:
@@ -158,17 +158,22 @@ class Blackbox:
 
     def failed(self, error: BaseException) -> None:
         """Log an unexpected exception with its traceback, and dump the recorder."""
+        if self._log_failure(error):
+            self.dump()
+
+    def _log_failure(self, error: BaseException) -> bool:
+        """Log an exception with its traceback. Return False if the rate limit has suppressed it."""
         frames = traceback.extract_tb(error.__traceback__)
         place = f"{frames[-1].filename}:{frames[-1].lineno}" if frames else "nowhere"
         silent = self._failures.allow((type(error).__name__, place), time.monotonic())
         if silent is None:
-            return
+            return False
         more = f" (and {silent} times since the last report)" if silent else ""
         self._log(LOG_CRIT, f"Internal error {type(error).__name__} at {place}: {error}{more}")
         lines = "".join(traceback.format_exception(error)).splitlines()
         for line in lines[-TRACEBACK_LINES_MAX:]:
             self._log(LOG_CRIT, line)
-        self.dump()
+        return True
 
     def close(self) -> None:
         """Remove the recorder from shared memory, before the node's lock is released. May be called twice."""
@@ -185,7 +190,8 @@ class Blackbox:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self.failed(error if error is not None else kind())
+        if self._log_failure(error if error is not None else kind()):
+            self.dump_in_thread()  # the daemon may continue
 
     def _log(self, priority: int, line: str) -> None:
         self._logger.log("MAIN", priority, line)

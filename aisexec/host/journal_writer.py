@@ -76,6 +76,7 @@ class JournalWriter:
         try:
             if isinstance(step, NewSegment):
                 self._files.new_segment(step)
+                self._files.segment(step.number)  # opening it and closing the last one can block, too
             else:
                 self._files.drop(step)
         except OSError as error:

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from aisexec.host.stored_files import StoredFiles
 from aisexec.journal.steps import EMPTY, Stored
-from aisexec.services.base.machine import Memory, Watchdog
+from aisexec.services.base.machine import Memory, Watchdog, Writes
 from aisexec.services.base.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO
 from aisexec_guard._linux import (
@@ -121,6 +121,10 @@ class LocalMachine:
         self._proc = proc
         self._files = files or StoredFiles()
         self._watchdog: WatchdogDevice | None = None
+        self._empty_journal: Stored | None = None
+        self.state_dir = ""
+        self.writers = [self._files.writer]
+        """The writers of all files in the state directory except the journal."""
         self.programs: Programs = NoPrograms()
         self.read_journal: Callable[[], Stored] = lambda: EMPTY
         self.agent_environment = {
@@ -144,9 +148,27 @@ class LocalMachine:
         """Return True if the last `store` of this file has reached the disk."""
         return self._files.is_synced(name)
 
+    def writes(self) -> list[Writes]:
+        """Return the progress of each of `writers`."""
+        return [writer.writes() for writer in self.writers]
+
+    def retry_writes(self) -> None:
+        """Repeat the failed writes of `writers`."""
+        for writer in self.writers:
+            writer.retry()
+
+    def probe_disk(self) -> None:
+        """Start a test write to the state directory."""
+        self._files.probe()
+
     def journal(self) -> Stored:
-        """Read the stored journal. May raise StateError."""
-        return self.read_journal()
+        """Read the stored journal. May raise StateError.
+
+        An empty result is remembered, because the first durable change asks again, in the event loop.
+        """
+        stored = self._empty_journal or self.read_journal()
+        self._empty_journal = None if stored.segments else stored
+        return stored
 
     def nanoseconds(self) -> int:
         """Return CLOCK_MONOTONIC in nanoseconds, the unit that corosync and libsam use."""

@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from aisexec.exit_codes import ExitCode, FatalError
+from aisexec.host.number_file import NumberFile
 from aisexec.services.base.machine import DiskAge
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX, RING_SEQ_SKIP
 
@@ -77,7 +78,8 @@ class RingIdFile:
         self.is_first_start = False
         """True if `mark_new_disk` has created its file, so that no daemon has used this directory before."""
         self.problem: str | None = None
-        """Why the last write has failed, or None if it has succeeded."""
+        """Why `load` could not create the file, or None."""
+        self.file = NumberFile(self.path, self._write)
 
     def mark_new_disk(self, name: str) -> bool:
         """Have an empty file created before the ring id file if that is missing. Return True if it is due.
@@ -111,9 +113,12 @@ class RingIdFile:
         try:
             content = self._read()
             seq = _SEQ.unpack_from(content)[0] if len(content) >= _SEQ.size else 0
-            if not seq:
+            if seq:
+                seq = max(seq, _SEQ.unpack(self.file.unwritten(_SEQ.size))[0])
+            else:
+                self.file.forget_copy()  # it belongs to a file that has been removed
                 seq = 1 + int.from_bytes(os.urandom(8), "little") % RING_SEQ_BEGIN_MAX
-                self._write(seq)
+                self._write(_SEQ.pack(seq))
         except OSError as error:
             text = f"Couldn't create ringid file '{self.path}': {_reason(error)}."
             if error.errno not in DISK_FULL:
@@ -129,23 +134,15 @@ class RingIdFile:
         return seq + RING_SEQ_SKIP if not has_device and os.path.isdir(self._journal) else seq
 
     def store(self, seq: int) -> str | None:
-        """Write the number. Return a message for the log if writes begin to fail, which is not fatal."""
-        was_failing, self.problem = self.problem is not None, None
-        try:
-            self._write(seq)
-        except OSError as error:
-            self.problem = (
-                f"Couldn't store new ring id {seq:x} to stable storage ({self.path}): {_reason(error)}."
-                " Fix this before restarting the node, or the other nodes may ignore it for a while."
-            )
-        return None if was_failing else self.problem
+        """Write the number. Return a message for the log if it would not yet survive a crash."""
+        return self.file.store(_SEQ.pack(seq))
 
     def _read(self) -> bytes:
         return _read(self.path, _SEQ.size)
 
-    def _write(self, seq: int) -> None:
+    def _write(self, content: bytes) -> None:
         self._create_marker()
-        _write(self.path, _SEQ.pack(seq))
+        _write(self.path, content)
 
 
 class ExpectedVotesFile:
@@ -156,6 +153,7 @@ class ExpectedVotesFile:
 
     def __init__(self, state_dir: str) -> None:
         self.path = os.path.join(state_dir, "ev_tracking")
+        self.file = NumberFile(self.path, lambda content: _write(self.path, content))
 
     def load(self) -> int:
         """Return the stored number. If the file is missing or short, store and return 0.
@@ -165,26 +163,23 @@ class ExpectedVotesFile:
         try:
             content = _read(self.path, _VOTES.size)
             if len(content) < _VOTES.size:
+                self.file.forget_copy()
                 _write(self.path, _VOTES.pack(0))
                 return 0
         except OSError as error:
-            if error.errno in DISK_FULL:  # `store` reports it
+            if error.errno in DISK_FULL:  # the disk monitor reports it
                 return 0
             raise StateError(
                 f"Unable to load ev_tracking file '{self.path}': {_reason(error)}. The directory must exist"
                 " and be writable.",
                 ExitCode.SERVICE_ENGINE_INIT,
             ) from None
-        votes: int = _VOTES.unpack_from(content)[0]
+        votes: int = max(_VOTES.unpack(content) + _VOTES.unpack(self.file.unwritten(_VOTES.size)))
         return votes
 
     def store(self, votes: int) -> str | None:
-        """Write the number. Return None, or an error message for the log; a failure is not fatal."""
-        try:
-            _write(self.path, _VOTES.pack(votes))
-        except OSError as error:
-            return f"Unable to update ev_tracking_barrier {votes} on disk ({self.path}): {_reason(error)}."
-        return None
+        """Write the number. Return a message for the log if it would not yet survive a crash."""
+        return self.file.store(_VOTES.pack(votes))
 
 
 def _read(path: str, size: int) -> bytes:

@@ -2,37 +2,39 @@
 
 from __future__ import annotations
 
+import errno
 import os
-import threading
 from collections.abc import Callable
 from typing import Final
 
-CLOSE_TIMEOUT: Final = 5.0
-"""The seconds that shutdown waits for pending writes."""
+from aisexec.host.background_writer import BackgroundWriter
 
-RETRY_DELAY: Final = 1.0
-"""The seconds after which a failed write is repeated."""
+PROBE: Final = ".probe"
+"""The name under which test writes are queued. A file has it only for a moment, and only without O_TMPFILE.
+"""
+
+PROBE_BYTES: Final = 4096
+"""The size of a test write. A file system may store a smaller file in its inode, and so needs no free block.
+"""
 
 
 class StoredFiles:
-    """Files in the current directory. Of several pending writes to one file, only the newest is made."""
+    """Files in the current directory. Each is read from the disk only once, while the daemon starts."""
 
     def __init__(self, failed: Callable[[str], object] = lambda text: None) -> None:
-        """`failed` gets a message for the log. It may be called in the writer thread."""
+        """`failed` gets a message for the log if a file cannot be read."""
         self._failed = failed
-        self._waiting: dict[str, bytes] = {}
-        self._unwritten: dict[str, bytes] = {}
-        """The content of the files whose last write has failed."""
-        self._retry: threading.Timer | None = None
-        self._changed = threading.Lock()
-        self._thread: threading.Thread | None = None
+        self._contents: dict[str, bytes] = {}
+        self.writer = BackgroundWriter(_write)
         self._has_synced_directory = False
 
     def load(self, name: str) -> bytes:
-        """Return the file's content, including a pending write, or b"" if it cannot be read."""
-        with self._changed:
-            if name in self._waiting:
-                return self._waiting[name]
+        """Return the file's content, including an unfinished write, or b"" if it cannot be read."""
+        if name not in self._contents:
+            self._contents[name] = self._read(name)
+        return self._contents[name]
+
+    def _read(self, name: str) -> bytes:
         try:
             with open(name, "rb") as file:
                 content = file.read()
@@ -54,56 +56,42 @@ class StoredFiles:
 
     def store(self, name: str, content: bytes) -> None:
         """Queue a write of the file and return at once."""
-        with self._changed:
-            self._waiting[name] = content
-            self._start_thread()
+        self._contents[name] = content
+        self.writer.store(name, content)
 
-    def _start_thread(self) -> None:
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name="store", daemon=True)
-            self._thread.start()
-
-    def _write_again(self) -> None:
-        with self._changed:
-            self._retry = None
-            self._waiting = self._unwritten | self._waiting
-            self._start_thread()
+    def probe(self) -> None:
+        """Queue a test write, which leaves no file."""
+        self.writer.store(PROBE, b"")
 
     def is_synced(self, name: str) -> bool:
         """Return True if the last content passed to `store` is on the disk."""
-        with self._changed:
-            return name not in self._waiting and name not in self._unwritten
+        return self.writer.is_written(name)
 
     def close(self) -> None:
-        """Wait up to CLOSE_TIMEOUT for the pending writes."""
-        thread = self._thread
-        if thread is not None:
-            thread.join(CLOSE_TIMEOUT)
-        if (retry := self._retry) is not None:
-            retry.cancel()
+        """Wait a few seconds for the pending writes."""
+        self.writer.close()
 
-    def _run(self) -> None:
-        while True:
-            with self._changed:
-                if not self._waiting:
-                    self._thread = None
-                    if self._unwritten and self._retry is None:
-                        self._retry = threading.Timer(RETRY_DELAY, self._write_again)
-                        self._retry.daemon = True
-                        self._retry.start()
-                    return
-                name, content = next(iter(self._waiting.items()))
-            try:
-                _replace(name, content)
-                self._unwritten.pop(name, None)
-            except OSError as error:
-                if name not in self._unwritten:  # it is retried until the disk has room
-                    text = f"Cannot write {name} in the state directory: {error.strerror}"
-                    self._failed(f"{text}. The state in this file will be lost when the daemon restarts.")
-                self._unwritten[name] = content
-            with self._changed:
-                if self._waiting[name] is content:
-                    del self._waiting[name]
+
+def _write(name: str, content: bytes) -> None:
+    if name == PROBE:
+        _probe()
+    else:
+        _replace(name, content)
+
+
+def _probe() -> None:
+    """Write and sync a file without a name, which a backup of the directory cannot notice."""
+    try:
+        descriptor = os.open(".", os.O_WRONLY | os.O_TMPFILE | os.O_CLOEXEC, 0o600)
+    except OSError as error:
+        if error.errno != errno.EOPNOTSUPP:
+            raise
+        descriptor = os.open(PROBE, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+        os.unlink(PROBE)
+    with open(descriptor, "wb") as file:
+        file.write(os.urandom(PROBE_BYTES))  # zeros would be compressed away
+        file.flush()
+        os.fsync(descriptor)
 
 
 def _replace(name: str, content: bytes) -> None:

@@ -23,6 +23,7 @@ from aisexec.services.data.evt.engine import Evt
 from aisexec.services.data.kv.engine import KeyValue
 from aisexec.services.data.lck.engine import Lck
 from aisexec.services.data.msg.engine import Msg
+from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.amf.engine import Amf
@@ -42,6 +43,7 @@ SERVICES: tuple[type[Service], ...] = (
     FenceMonitor,
     Ledger,
     Durable,
+    DiskMonitor,
     Ckpt,
     Evs,
     Clm,

@@ -77,7 +77,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         ring_id_file.mkdir()  # Not even root can write to a directory as a file.
         cluster[3].kill()
         cluster.wait_formed([1, 2])
-        cluster[2].log.wait_for("Couldn't store new ring id", 20)
+        cluster[2].log.wait_for("Cannot write to .*: Is a directory", 20)
         cluster[3].start()
         cluster.wait_formed()
 

@@ -19,7 +19,7 @@ BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
         "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "limits", "state_keys",
-        "votes",
+        "steps", "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""
@@ -179,6 +179,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
     },
     "aisexec.host": {
+        "aisexec_ipc.shared_memory",
         "aisexec.config.secrets",
         "aisexec_guard._linux",
         "aisexec_guard.kernel.handles",

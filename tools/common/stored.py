@@ -397,4 +397,7 @@ def _store_small_files(entries: Mapping[bytes, bytes | bytearray]) -> None:
             files.store(name, content)
     files.close()
     if failures:
-        raise Failure(f"Cannot write {failures[0]}")
+        raise Failure(failures[0])
+    if not all(map(files.is_synced, SMALL_FILES)):
+        reason = files.writer.writes().error or "the disk does not answer"
+        raise Failure(f"Cannot write to {os.getcwd()}: {reason}")

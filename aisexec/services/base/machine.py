@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from aisexec.journal.steps import EMPTY, Stored
@@ -26,6 +26,17 @@ class Memory(NamedTuple):
 
     total: int
     free: int
+
+
+class Writes(NamedTuple):
+    """The progress of one writer of the state directory. A writer makes one write at a time."""
+
+    ended: int = 0
+    """The number of writes that have succeeded or failed."""
+    is_busy: bool = False
+    """True while a write is in flight."""
+    error: str = ""
+    """The error of a write that has yet to be repeated with success, as in "Input/output error (5)"."""
 
 
 class Watchdog(Protocol):
@@ -70,14 +81,30 @@ class Machine(Protocol):
     def handed_over(self) -> str:
         """What the previous daemon has given to `Programs.hand_over`, or "". No later daemon gets it."""
 
+    @property
+    def state_dir(self) -> str:
+        """The absolute path of the state directory."""
+
     def load(self, name: str) -> bytes:
-        """Return the contents of a file in the state directory, or b"" if it does not exist."""
+        """Return the contents of a file in the state directory, or b"" if it does not exist.
+
+        The first call for a file reads the disk, and so belongs into the service's start-up.
+        """
 
     def store(self, name: str, content: bytes) -> str:
         """Write a file in the state directory. Return an error text, or "" on success."""
 
     def is_synced(self, name: str) -> bool:
         """Return True if the last `store` of this file has reached the disk."""
+
+    def writes(self) -> Sequence[Writes]:
+        """Return the progress of the state directory's writers except the journal's, in a fixed order."""
+
+    def retry_writes(self) -> None:
+        """Repeat the failed writes of those writers."""
+
+    def probe_disk(self) -> None:
+        """Start a test write to the state directory. `writes` shows how it ends."""
 
     @property
     def has_earlier_guard(self) -> bool:
@@ -127,6 +154,7 @@ class NoMachine:
         self.agent_environment: Mapping[str, str] = {}
         self.is_restarting = self.has_new_disk = self.is_first_start = self.has_earlier_guard = False
         self.handed_over = ""
+        self.state_dir = "/var/lib/corosync"
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:
@@ -138,6 +166,15 @@ class NoMachine:
 
     def is_synced(self, name: str) -> bool:
         return True
+
+    def writes(self) -> Sequence[Writes]:
+        return ()
+
+    def retry_writes(self) -> None:
+        """Do nothing."""
+
+    def probe_disk(self) -> None:
+        """Do nothing."""
 
     def journal(self) -> Stored:
         return EMPTY

@@ -19,6 +19,7 @@ from typing import ClassVar, cast
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import Change, text
+from aisexec.services.base.machine import Writes
 from aisexec.services.base.messages import EXEC_HEADER
 from aisexec.services.base.service import Context, Message, Service
 from aisexec.services.corosync.votequorum.view import KEYS as VOTER_KEYS
@@ -173,6 +174,12 @@ class Durable(Service):
     def journal(self) -> Writer | None:
         """The writer for this node's changes, or None while writing is paused (see `Owner.compare`)."""
         return self._writer if self._writer.writes else None
+
+    @property
+    def disk_writes(self) -> Writes:
+        """The progress of the journal's writes. Without a view, a failed write is not repeated."""
+        writes = self._writer.disk_writes
+        return writes._replace(error="") if self._synchronised and not self.is_writable else writes
 
     def progress(self) -> None:
         """Report that an owner has received state that this node was missing."""

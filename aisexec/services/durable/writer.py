@@ -9,12 +9,13 @@ from typing import Final
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import DropSegments, Step
+from aisexec.services.base.machine import Writes
 from aisexec.services.base.service import Context
 from aisexec.services.durable.codec import pack_record, unpack_record
 from aisexec.services.durable.messages import DiskProgress
 from aisexec.services.durable.owner import IncompleteError, Owner
 from aisexec.services.durable.view_change import View
-from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+from aisexec.totem.types import LOG_ERR
 from aisexec_ipc.layout import Buffer
 
 VIEW: Final = b"durable/view"
@@ -62,6 +63,7 @@ class Writer:
         """True if changes have been applied since the owners last finished a batch."""
         self._busy = False
         """True while a disk step is in flight or has been requested."""
+        self._steps_ended = 0
         self._only_drops = False
         """True if the step in flight only deletes files. That also works on a full disk."""
         self._progress_queue: deque[tuple[int, DiskProgress]] = deque()
@@ -126,6 +128,11 @@ class Writer:
     def is_behind(self) -> bool:
         """True while a disk step is in flight and progress remains to be reported."""
         return self._busy and bool(self._progress_queue)
+
+    @property
+    def disk_writes(self) -> Writes:
+        """The progress of the disk steps."""
+        return Writes(self._steps_ended, self._busy, self.failure.rpartition(": ")[2])
 
     @property
     def is_compared(self) -> bool:
@@ -276,8 +283,10 @@ class Writer:
         assert journal is not None
         journal.done(error)
         self._busy = False
+        self._steps_ended += 1
         if self.failure != journal.failure and not self._only_drops:
-            self._set_failure(journal.failure)
+            self.failure = journal.failure
+            self._on_disk_changed()
         if journal.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return
@@ -289,15 +298,6 @@ class Writer:
         self._pump()
         if saved is not None:
             self._on_progress(saved)
-
-    def _set_failure(self, failure: str) -> None:
-        if not failure:
-            self._context.log(LOG_NOTICE, "The journal is writable again")
-        elif not self.failure:
-            text = f"Cannot write the journal: {failure}. Durable writes are blocked here; retrying"
-            self._context.log(LOG_ERR, text)
-        self.failure = failure
-        self._on_disk_changed()
 
     def _retry(self) -> None:
         assert self._journal is not None

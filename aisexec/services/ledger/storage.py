@@ -15,7 +15,7 @@ from aisexec.totem.types import LOG_ERR
 
 LEDGER_FILE: Final = "ledger"
 
-SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 5.0
+SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 1.0
 """The bounds, in seconds, of the back-off between checks whether the file has reached the disk."""
 
 
@@ -62,12 +62,8 @@ class Storage:
         contents = facts.memory.charters, {nodeid: one for nodeid, one in stop_ms.items() if one}
         if contents != self._written:
             self._written = contents
-            self._write(SYNC_POLL_MIN)
-
-    def _write(self, pause: float) -> None:
-        assert self._written is not None
-        self._context.machine.store(LEDGER_FILE, codec.encode_file(*self._written))
-        self._check_later(pause)
+            self._context.machine.store(LEDGER_FILE, codec.encode_file(*contents))
+            self._check_later(SYNC_POLL_MIN)
 
     def _check_later(self, pause: float) -> None:
         if self._poll is not None:
@@ -78,7 +74,5 @@ class Storage:
         if self._context.machine.is_synced(LEDGER_FILE):
             self._poll = None
             self._on_synced()
-        elif pause < SYNC_POLL_MAX:
+        else:  # the disk monitor repeats a write that has failed
             self._check_later(min(2 * pause, SYNC_POLL_MAX))
-        else:  # the disk may have been full
-            self._write(pause)

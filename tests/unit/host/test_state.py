@@ -7,6 +7,7 @@ import os
 import stat
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.exit_codes import ExitCode
+from aisexec.host import disk_wait, number_file
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.state import (
     JOURNAL_FOLDER,
@@ -25,6 +27,16 @@ from aisexec.host.state import (
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
 
 pytestmark = pytest.mark.tier("test")
+
+
+@pytest.fixture(autouse=True)
+def shared_memory(tmp_path_factory, monkeypatch):
+    """Keep the copies of unwritten numbers out of /dev/shm, and let `store` wait for a busy machine."""
+    directory = tmp_path_factory.mktemp("shm")
+    monkeypatch.setattr(number_file.shared_memory, "SHM_DIRECTORY", str(directory))
+    monkeypatch.setattr(number_file.shared_memory, "_object_name", lambda path: None)
+    monkeypatch.setattr(number_file, "WRITE_WAIT", 20.0)
+    return directory
 
 
 def test_node_with_journal_skips_possibly_lost_ring_ids(tmp_path: Path) -> None:
@@ -94,31 +106,62 @@ def test_unusable_directory_is_rejected_at_load(tmp_path: Path) -> None:
     assert caught.value.exit_code == ExitCode.STORE_RINGID
 
 
-def test_failed_store_reports_ring_id_and_cause(tmp_path: Path) -> None:
-    state_dir = tmp_path / "state"
-    state_dir.mkdir()
-    file = RingIdFile(str(state_dir), 1)
-    file.load()
-    state_dir.rename(tmp_path / "moved")
-    text = file.store(0x1A)
-    assert text is not None
-    assert "ring id 1a" in text
-    assert os.strerror(errno.ENOENT) in text
+def stored_number(file) -> int:
+    return int.from_bytes(Path(file.path).read_bytes(), sys.byteorder)
 
 
-def test_failed_write_keeps_old_ring_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    file = RingIdFile(str(tmp_path), 1)
-    file.load()
-    assert file.store(17) is None
+KINDS = pytest.mark.parametrize("make", [lambda path: RingIdFile(path, 1), ExpectedVotesFile])
 
+
+@KINDS
+def test_number_that_the_disk_refuses_survives_a_restart(make, tmp_path, monkeypatch, shared_memory) -> None:
     def no_space(*_: object) -> int:
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr(os, "pwrite", no_space)
-    text = file.store(21)
-    assert text is not None
-    assert "No space left" in text
-    assert file.load() == 17
+    file = make(str(tmp_path))
+    file.load()
+    assert file.store(17) is None
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", no_space)
+        assert file.store(21) is None
+    assert file.file.writer.writes().error == "full (28)"
+    assert (stored_number(file), make(str(tmp_path)).load()) == (17, 21)
+    file.file.close()
+    assert (stored_number(file), list(shared_memory.iterdir())) == (21, [])
+
+
+@KINDS
+def test_number_survives_a_crash_while_the_disk_hangs(make, tmp_path, monkeypatch, shared_memory) -> None:
+    file, repaired = make(str(tmp_path)), threading.Event()
+    file.load()
+    file.store(17)
+    monkeypatch.setattr(number_file, "WRITE_WAIT", 0.001)
+    monkeypatch.setattr(os, "pwrite", lambda *given, real=os.pwrite: repaired.wait() and real(*given))
+    try:
+        assert (file.store(21), file.store(25)) == (None, None)
+        assert (stored_number(file), make(str(tmp_path)).load()) == (17, 25)
+        monkeypatch.setattr(os, "geteuid", lambda: 12345)
+        assert make(str(tmp_path)).load() == 17, "the copy of another user counts"
+    finally:
+        repaired.set()
+    file.file.close()
+    assert (stored_number(file), list(shared_memory.iterdir())) == (25, [])
+
+
+def test_number_that_nothing_takes_is_reported(tmp_path: Path, shared_memory) -> None:
+    shared_memory.rmdir()
+    file = RingIdFile(str(tmp_path / "gone"), 1)
+    assert (file.store(21) or "").startswith(f"Cannot keep a copy of {file.path} in {shared_memory}")
+
+
+def test_start_that_waits_for_the_disk_names_it(monkeypatch) -> None:
+    lines, logged = [], threading.Event()
+    with disk_wait.logging_disk_wait("/fast", lambda priority, text: lines.append(text)):
+        pass
+    monkeypatch.setattr(disk_wait, "WAIT_MAX", 0.01)
+    with disk_wait.logging_disk_wait("/slow", lambda priority, text: (lines.append(text), logged.set())):
+        assert logged.wait(20)
+    assert lines == ["The start has been waiting 0.01 s for the disk of /slow. Repair the disk"]
 
 
 @pytest.fixture
@@ -155,7 +198,7 @@ def test_full_disk_at_start_is_reported_once(full_disk: Path) -> None:
     assert file.store(5) is None
     assert ExpectedVotesFile(str(full_disk)).load() == 0
     (full_disk / "ballast").unlink()
-    assert (file.store(9), file.problem, file.load()) == (None, None, 9)
+    assert (file.store(9), file.load()) == (None, 9)
 
 
 def test_disk_without_inodes_still_excludes_a_second_daemon_and_stays_new(full_disk: Path) -> None:
@@ -199,7 +242,8 @@ def test_expected_votes_file_has_corosync_format(tmp_path: Path) -> None:
 
 def test_unwritable_expected_votes_file_is_reported(tmp_path: Path) -> None:
     file = ExpectedVotesFile(str(tmp_path / "gone"))
-    assert "Unable to update ev_tracking_barrier 3" in (file.store(3) or "")
+    file.store(3)
+    assert file.file.writer.writes().error == "No such file or directory (2)"
     with pytest.raises(StateError) as caught:
         file.load()
     assert caught.value.exit_code == ExitCode.SERVICE_ENGINE_INIT

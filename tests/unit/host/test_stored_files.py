@@ -9,6 +9,8 @@ from aisexec.host.stored_files import StoredFiles
 
 pytestmark = pytest.mark.tier("test")
 
+TIMEOUT = 20
+
 
 def test_newest_content_is_kept(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -23,15 +25,46 @@ def test_newest_content_is_kept(tmp_path, monkeypatch):
     assert StoredFiles().load("a") == b"49"
 
 
-def test_write_failure_is_reported(tmp_path, monkeypatch):
+def test_failed_write_is_reported_until_it_is_repeated(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "a").mkdir()
-    failures = []
-    files = StoredFiles(failures.append)
+    files = StoredFiles()
     files.store("a", b"one")
+    assert not files.writer.is_written("a", TIMEOUT)
+    assert files.writer.writes() == (1, False, "Is a directory (21)")
+    assert files.load("a") == b"one"
+    (tmp_path / "a").rmdir()
+    files.writer.retry()
+    assert files.writer.is_written("a", TIMEOUT)
+    assert (files.writer.writes(), (tmp_path / "a").read_bytes()) == ((2, False, ""), b"one")
     files.close()
-    assert len(failures) == 1
-    assert failures[0].startswith("Cannot write a in the state directory: ")
+
+
+@pytest.mark.parametrize("has_tmpfile", [True, False])
+def test_probe_syncs_a_block_and_leaves_no_file(tmp_path, monkeypatch, has_tmpfile):
+    def open_named(path, flags, mode, real=os.open):
+        if path == ".":
+            raise OSError(errno.EOPNOTSUPP, "no O_TMPFILE")
+        return real(path, flags, mode)
+
+    monkeypatch.chdir(tmp_path)
+    files, synced = StoredFiles(), []
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_size))
+        if not has_tmpfile:
+            patch.setattr(os, "open", open_named)
+        files.probe()
+        files.close()
+    assert (files.writer.writes(), synced, list(tmp_path.iterdir())) == ((1, False, ""), [4096], [])
+
+
+def test_file_is_read_only_once(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a").write_bytes(b"one")
+    files = StoredFiles()
+    assert (files.load("a"), files.load("b")) == (b"one", b"")
+    (tmp_path / "a").rename("b")
+    assert (files.load("a"), files.load("b")) == (b"one", b"")
 
 
 def test_directory_is_synced_once_before_a_file_of_an_earlier_daemon_is_returned(tmp_path, monkeypatch):
@@ -51,14 +84,12 @@ def test_file_does_not_count_as_synced_if_its_directory_cannot_be(tmp_path, monk
     monkeypatch.chdir(tmp_path)
     (tmp_path / "a").write_bytes(b"renamed")
     monkeypatch.setattr(os, "fsync", fail)
-    failures = []
-    files = StoredFiles(failures.append)
+    files = StoredFiles()
     assert files.load("a") == b"renamed"
     assert not files.is_synced("a")
     files.close()
     assert not files.is_synced("a")
-    (failure,) = failures
-    assert failure.startswith("Cannot write a in the state directory: Input/output error.")
+    assert files.writer.writes().error == "Input/output error (5)"
 
 
 def test_unreadable_file_is_reported_and_a_missing_one_is_not(tmp_path, monkeypatch):

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
 from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
+from aisexec.services.base.machine import Writes
 
 SYNC_TIME = 0.002
 """Maximum duration of a sync on a healthy disk, in seconds."""
@@ -20,6 +22,9 @@ BLOCK = 4096
 
 BLOCK_FAULTS = ("zeros", "garbage", "error")
 """The ways in which a lost block can read."""
+
+PROBE = ".probe"
+"""The name of the small file that stands for test writes."""
 
 FULL = "No space left on device (28)"
 UNREADABLE = "Input/output error (5)"
@@ -57,8 +62,11 @@ class Disk:
         """Number of daemon starts so far. A step completes only if this has not changed since it began."""
         self._files: dict[str, bytes] = {}
         self._synced_files: dict[str, bytes] = {}
-        self._unwritten: set[str] = set()
-        """The small files whose last write since the daemon started has failed."""
+        self._unwritten: dict[str, bytes] = {}
+        """The content of the small files whose last write since the daemon started has failed."""
+        self._unsynced: deque[tuple[str, bytes]] = deque()
+        """The writes of small files that await their sync. They end in this order."""
+        self._file_writes_ended = 0
         self._file_epoch = 0
         """Number of power cuts and directory syncs so far. Either supersedes the writes in progress."""
 
@@ -100,12 +108,15 @@ class Disk:
     def heal(self) -> None:
         """End a stall and free the disk's space. Corrupted data stays corrupted."""
         self._slow_until = self._full_until = float("-inf")
+        if self._unsynced:
+            self._sync_files_later()
 
     def lose_power(self) -> None:
         """Simulate a power cut, which keeps or loses each unsynced sector at random."""
         self._power_cuts += 1  # this cancels the syncs in progress
         self._file_epoch += 1
-        self._files = dict(self._synced_files)
+        self._files, self._unwritten = dict(self._synced_files), {}
+        self._unsynced.clear()
         cached, self._cached = self._cached, {}
         for number, writes in cached.items():
             for offset, data in writes:
@@ -127,25 +138,45 @@ class Disk:
         """Create an empty small file, unless it exists."""
         self._files.setdefault(name, b"")
 
+    def newest(self, name: str) -> bytes:
+        """Return the content that the daemon has last given a small file, even if the write has failed."""
+        return self._unwritten.get(name, self.load(name))
+
     def store(self, name: str, content: bytes) -> None:
         """Write a small file. It survives a power cut only after its sync, a moment later."""
         if self._clock.now < self._full_until:
-            self._unwritten.add(name)
+            self._unwritten[name] = content
             return
-        self._unwritten.discard(name)
+        self._unwritten.pop(name, None)
         self._files[name] = content
-        epoch = self._file_epoch
+        self._unsynced.append((name, content))
+        self._sync_files_later()
+
+    def _sync_files_later(self) -> None:
+        epoch, last = self._file_epoch, self._file_writes_ended + len(self._unsynced)
 
         def sync() -> None:
-            if self._file_epoch == epoch:
+            while self._file_epoch == epoch and self._file_writes_ended < last:
+                name, content = self._unsynced.popleft()
                 self._synced_files[name] = content
+                self._file_writes_ended += 1
 
         self._clock.later(max(0.0, self._slow_until - self._clock.now) + SYNC_TIME, sync)
 
     def sync_files(self) -> None:
         """Sync the small files, as a starting daemon does before it reads them."""
         self._file_epoch += 1
-        self._synced_files, self._unwritten = dict(self._files), set()
+        self._synced_files, self._unwritten = dict(self._files), {}
+        self._unsynced.clear()
+
+    def file_writes(self) -> Writes:
+        """Return the progress of the writes of small files."""
+        return Writes(self._file_writes_ended, bool(self._unsynced), FULL if self._unwritten else "")
+
+    def retry_files(self) -> None:
+        """Repeat the failed writes of small files."""
+        for name, content in list(self._unwritten.items()):
+            self.store(name, content)
 
     def is_stored(self, name: str) -> bool:
         """Return True if the last content of a small file would survive a power cut."""

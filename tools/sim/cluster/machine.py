@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from aisexec.journal.steps import Stored
-from aisexec.services.base.machine import NoMachine, Watchdog
-from aisexec_tools.sim.cluster.disk import Disk
+from aisexec.services.base.machine import NoMachine, Watchdog, Writes
+from aisexec_tools.sim.cluster.disk import PROBE, Disk
 
 EPOCH = 1_700_000_000
 """The Unix time at which a run begins."""
@@ -40,7 +40,7 @@ class SimulatedMachine(NoMachine):
         return self.disk.read()
 
     def load(self, name: str) -> bytes:
-        return self.disk.load(name)
+        return self.disk.newest(name)
 
     def store(self, name: str, content: bytes) -> str:
         self.disk.store(name, content)
@@ -48,6 +48,15 @@ class SimulatedMachine(NoMachine):
 
     def is_synced(self, name: str) -> bool:
         return self.disk.is_stored(name)
+
+    def writes(self) -> tuple[Writes]:
+        return (self.disk.file_writes(),)
+
+    def retry_writes(self) -> None:
+        self.disk.retry_files()
+
+    def probe_disk(self) -> None:
+        self.disk.store(PROBE, b"")
 
     def wall_time(self, now: float) -> int:
         return int((EPOCH + now - self._zero + self.ahead) * 1e9)

@@ -17,6 +17,7 @@ from aisexec.services.base.service import AnomalyError, Client, Context, Message
 from aisexec.services.corosync.quorum import Quorum
 from aisexec.services.corosync.watchdog.engine import Wd
 from aisexec.services.data.evt.engine import Evt
+from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf import codec
 from aisexec.services.failover.amf.admin.commands import Commands
@@ -111,7 +112,8 @@ class Amf(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
         quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
-        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable)
+        disks = cast("DiskMonitor", others[DiskMonitor.id])
+        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable, disks)
 
     def __init__(
         self,
@@ -121,6 +123,7 @@ class Amf(Service):
         watchdog: Wd,
         quorum: Quorum,
         durable: Durable | None,
+        disks: DiskMonitor,
     ) -> None:
         super().__init__(context)
         send = self._send
@@ -163,7 +166,7 @@ class Amf(Service):
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
         self._old_guards = OldGuards(status, send, local)
-        self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards)
+        self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards, disks)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)

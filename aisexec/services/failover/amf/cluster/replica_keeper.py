@@ -26,10 +26,7 @@ from aisexec.services.ledger.engine import Ledger
 
 POLL_INTERVAL_MIN: Final = 0.005
 POLL_INTERVAL_MAX: Final = 1.0
-"""The bounds of the back-off, in seconds, between tests of whether the record is on disk.
-
-Once the interval has reached the maximum, each failed test also repeats the write.
-"""
+"""The bounds of the back-off, in seconds, between tests of whether the record is on disk."""
 START_POLL_INTERVAL: Final = 0.05
 """Seconds between two tests of whether the replica that is to be promoted has started."""
 
@@ -166,9 +163,6 @@ class ReplicaKeeper:
 
     def _poll(self) -> None:
         self._timer = None
-        if self._interval == POLL_INTERVAL_MAX and not self._context.machine.is_synced(ATTRIBUTES_FILE):
-            # Repeat the write, which may have failed because the disk was full.
-            self._save()
         self._interval = min(2 * self._interval, POLL_INTERVAL_MAX)
         self.update()
 

@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import Group, Instance
 from aisexec.services.base.service import Context
 from aisexec.services.configuration.definitions.warning import WARNING_KEY
 from aisexec.services.corosync.quorum import Quorum
+from aisexec.services.disk.engine import DiskMonitor
 from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
@@ -17,6 +18,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.service import service_health
+from aisexec.services.failover.amf.health.state_disks import disk_problems
 from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, interruption_of
@@ -40,6 +42,7 @@ class Observer:
         durable: Durable | None,
         local: LocalUnits,
         old_guards: OldGuards,
+        disks: DiskMonitor,
     ) -> None:
         self._context = context
         self._status = status
@@ -48,6 +51,7 @@ class Observer:
         self._durable = durable
         self._local = local
         self._old_guards = old_guards
+        self._disks = disks
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -67,6 +71,7 @@ class Observer:
             tuple(service_health(view, instance) for instance in instances),
             self._durable_health(view),
             tuple(self._warnings(view)),
+            tuple(disk_problems(self._disks.faults, view.names)),
         )
 
     def view(self) -> View:

@@ -1,0 +1,76 @@
+"""Overwrites a file that holds one number, such as the ring id, without letting the disk hold up the token.
+
+The number has to survive a crash of the daemon from the moment when `store` returns. Normally the page cache
+ensures that. If the file does not take the number at once, a copy in shared memory stands in, which lasts as
+long as the page cache would: until the machine stops.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+from urllib.parse import quote
+
+from aisexec.host.background_writer import BackgroundWriter
+from aisexec_ipc import shared_memory
+
+WRITE_WAIT: Final = 0.005
+"""The seconds that the event loop waits for a write, which normally takes some microseconds."""
+
+QUOTED_PATH_MAX: Final = 230
+"""The copy is named after the end of the file's path. With prefix and suffix, that fits into 255 bytes."""
+
+
+class NumberFile:
+    """The writer of one file, and the file's copy in shared memory."""
+
+    def __init__(self, path: str, write: Callable[[bytes], None]) -> None:
+        """`write` gets the content in a thread, and raises OSError if it fails."""
+        self._path = path
+        name = quote(os.fsencode(path.strip("/")), safe="")[-QUOTED_PATH_MAX:]
+        self._copy = f"{shared_memory.SHM_DIRECTORY}/aisexec-unwritten-{name}"
+        self.writer = BackgroundWriter(lambda name, content: write(content))
+        self._has_stored = False
+
+    def unwritten(self, size: int) -> bytes:
+        """Return the `size` bytes that an earlier daemon could not write to the file, or zeros."""
+        with suppress(OSError), open(shared_memory.open_existing(self._copy, read_only=True), "rb") as copy:
+            status = os.fstat(copy.fileno())
+            # Any user can create a file in shared memory.
+            if stat.S_ISREG(status.st_mode) and (status.st_uid, status.st_size) == (os.geteuid(), size):
+                return copy.read(size)
+        return bytes(size)
+
+    def store(self, content: bytes) -> str | None:
+        """Write the number. Return a message for the log if it would not yet survive a crash."""
+        self._has_stored = True
+        self.writer.store(self._path, content)
+        if self.writer.is_written(self._path, WRITE_WAIT):
+            self.forget_copy()
+            return None
+        new = f"{self._copy}.new"
+        try:
+            shared_memory.remove(new)
+            with open(shared_memory.create(new, len(content)), "wb") as copy:
+                copy.write(content)
+            os.replace(new, self._copy)
+        except OSError as error:
+            return (
+                f"Cannot keep a copy of {self._path} in {shared_memory.SHM_DIRECTORY} until its disk has"
+                f" taken it: {error.strerror}. Check both before you restart the daemon."
+            )
+        return None
+
+    def forget_copy(self) -> None:
+        """Remove the copy from shared memory."""
+        with suppress(OSError):  # it belongs to another user, and is never read
+            shared_memory.remove(self._copy)
+
+    def close(self) -> None:
+        """Wait for a pending write. The copy remains only if the file still lacks the number."""
+        self.writer.close()
+        if self._has_stored and self.writer.is_written(self._path):
+            self.forget_copy()

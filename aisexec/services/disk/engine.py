@@ -1,0 +1,99 @@
+"""The disk monitor: watches the writes to the state directory, repeats failed ones, and reports faults.
+
+It decides nothing: only the log and the status use its reports. It takes no part in synchronisation, which a
+failover waits for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import ClassVar, Final, cast
+
+from aisexec.services.base.messages import EXEC_HEADER
+from aisexec.services.base.service import Context, Message, Service
+from aisexec.services.disk import messages
+from aisexec.services.disk.faults import CHECK_INTERVAL, Fault, FaultDetector
+from aisexec.services.durable.engine import Durable
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE, Configuration
+
+PROBE_CHECKS: Final = 10
+"""A test write follows every so many checks. An idle node would otherwise notice a fault only in a failover.
+"""
+
+
+class DiskMonitor(Service):
+    """Sends nothing while this node's disk works."""
+
+    id: ClassVar[int] = messages.SERVICE
+    name: ClassVar[str] = "aisexec disk monitor"
+    subsystem: ClassVar[str] = "MAIN"
+
+    def __init__(self, context: Context, durable: Durable | None) -> None:
+        super().__init__(context)
+        self._durable = durable
+        self._detector = FaultDetector()
+        self.faults: dict[int, Fault] = {}
+        """The fault of each member that has one, this node included."""
+        self._checks = 0
+        self._has_news = self._is_synchronised = False
+
+    @classmethod
+    def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
+        return cls(context, cast("Durable | None", others.get(Durable.id)))
+
+    def start(self) -> None:
+        self.context.call_later(CHECK_INTERVAL, self._check)
+
+    def _check(self) -> None:
+        machine = self.context.machine
+        writers = [(machine.state_dir, writes) for writes in machine.writes()]
+        if self._durable is not None:  # the journal may be on another disk, and repeats its own writes
+            writers.append((f"{machine.state_dir}/journal", self._durable.disk_writes))
+        self._set_own(self._detector.check(writers))
+        machine.retry_writes()
+        self._checks += 1
+        if self._checks % PROBE_CHECKS == 0:
+            machine.probe_disk()
+        self._send()
+        self.context.call_later(CHECK_INTERVAL, self._check)
+
+    def _set_own(self, fault: Fault | None) -> None:
+        context, before = self.context, self.faults.get(self.context.nodeid)
+        self._set(context.nodeid, fault)
+        self._has_news |= fault != before
+        if fault is None and before is not None:
+            context.log(LOG_NOTICE, "The state directory is writable again")
+        elif fault is not None and (before is None or before.kind is not fault.kind):
+            context.log(LOG_ERR, f"Cannot write to {fault.text}. {fault.advice().text}")
+
+    def _set(self, nodeid: int, fault: Fault | None) -> None:
+        if fault is None:
+            self.faults.pop(nodeid, None)
+        else:
+            self.faults[nodeid] = fault
+
+    def _send(self) -> None:
+        """Multicast this node's fault if the members need it. If there is no room, the next check does."""
+        context = self.context
+        if self._has_news and self._is_synchronised and not context.previous_release:
+            self._has_news = not context.multicast([messages.encode(self.faults.get(context.nodeid))])
+
+    def messages(self) -> Mapping[int, Message]:
+        return {messages.REPORT: Message(self._on_report, EXEC_HEADER.size)}
+
+    def _on_report(self, sender: int, data: bytes) -> None:
+        if sender != self.context.nodeid and sender in self.context.members:
+            self._set(sender, messages.decode(data))
+
+    def on_configuration(self, change: Configuration) -> None:
+        self._is_synchronised = False
+        for nodeid in {*change.left, *change.joined} - {self.context.nodeid}:
+            self._set(nodeid, None)
+
+    def on_synchronised(self) -> None:
+        context = self.context
+        self._is_synchronised = True
+        if context.previous_release:  # no member can withdraw its report in such a ring
+            self.faults = {one: fault for one, fault in self.faults.items() if one == context.nodeid}
+        self._has_news |= context.nodeid in self.faults
+        self._send()

@@ -1,0 +1,16 @@
+"""The health of the members' state directories."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from aisexec.services.disk.faults import Fault
+from aisexec_ipc.health import Problem
+
+
+def disk_problems(faults: Mapping[int, Fault], names: Mapping[int, str]) -> Iterator[Problem]:
+    """Yield a problem for each member that cannot write to its state directory."""
+    for nodeid in sorted(faults.keys() & names.keys()):
+        fault, name = faults[nodeid], names[nodeid]
+        reason = f"{name} cannot write to {fault.text}."
+        yield Problem(f"{name}: disk {fault.kind.name.lower()}", reason, advice=fault.advice(name))
