@@ -96,6 +96,10 @@ class Components:
             self.update_all()
 
     def _on_change(self, thing: Thing, by_itself: bool) -> None:
+        # An address that was withdrawn during a pause has gone before whatever ends now.
+        for component in [one for one, is_frozen in self._running.items() if is_frozen]:
+            if component != thing.component and not self._kernel.holdings.get(component):
+                self._update(component)
         self._update(
             thing.component, by_itself=by_itself, is_at_once=thing.kind in (Kind.PROCESS, Kind.ADDRESS)
         )
