@@ -82,6 +82,11 @@ class CorosyncFile:
         for item in reversed(items):
             self.delete(item.where.line, item.where.line)
 
+    def delete_line(self, text: str) -> None:
+        """Delete every line that has exactly this text, apart from white space around it."""
+        self._lines = [line for line in self._lines if line.strip() != text.strip()]
+        self._parse()
+
     def set(self, path: str, key: str, value: str) -> None:
         """Change a key's value, or add the key at the end of the section's keys."""
         if items := self.items(path, key):

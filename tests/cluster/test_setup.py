@@ -14,6 +14,8 @@ from typing import Any
 
 import pytest
 
+from aisexec_tools.aisctl.init import configuration
+from aisexec_tools.aisctl.new_nodes import parse_node
 from tests.cluster.test_amf import PORT, TIMEOUT, VIRTUAL, WEB
 from tests.conftest import need
 from tests.harness.answers import Observer
@@ -25,6 +27,7 @@ pytestmark = pytest.mark.timeout(300)
 """The tests start many commands, which is slow on a busy machine."""
 
 AISCTL = Path(sys.executable).with_name("aisctl")
+UNKNOWN = 3
 SERVICE = f"service web {{\n    address = {VIRTUAL}/24\n    run = {WEB} serve {PORT}\n}}\n"
 
 
@@ -82,6 +85,13 @@ class Server:
     def file(self, name: str) -> str:
         path = self.node.directory / name
         return path.read_text() if path.exists() else ""
+
+    def wait_for_service(self) -> None:
+        def runs_here() -> bool:
+            services = json.loads(self.run(AISCTL, "status", "--json").stdout).get("services", ())
+            return any(f"node{self.node.nodeid}" in one["active"] for one in services)
+
+        wait_until(runs_here, 2 * TIMEOUT, self.node.output, poll=0.5)
 
     def wait_for_members(self, count: int) -> None:
         def has_them() -> bool:
@@ -178,3 +188,44 @@ def test_cluster_grows_from_one_node_to_three_and_shrinks_again_while_the_servic
     alpha.wait_for_members(1)
     assert "nodes = node1\n" in alpha.file("amf.conf")
     assert len({answer.pid for answer in observer.answers()}) == 1, "the first process has served throughout"
+
+
+def reboot(server: Server, observer: Observer) -> None:
+    """Restart the daemon without a handover, and wait until a new process serves."""
+    server.wait_for_service()
+    before = {answer.pid for answer in observer.answers()}
+    server.node.stop()
+    server.node.launch()
+    observer.wait_for(lambda answer: answer.pid not in before, 2 * TIMEOUT, server.node.output)
+
+
+def test_survivor_of_three_serves_after_removing_the_others_and_rebooting(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    (alpha, beta, gamma), observer = lab
+    quick_start([alpha, beta, gamma], observer, tmp_path / "draft.conf")
+    for lost in (beta, gamma):
+        lost.node.kill()
+    wait_until(
+        lambda: alpha.run(AISCTL, "status").returncode == UNKNOWN, TIMEOUT, alpha.node.output, poll=0.5
+    )
+    lower = sys.executable, "-m", "aisexec_tools.corosync.quorumtool", "-e", "1"
+    wait_until(lambda: alpha.run(*lower).returncode == 0, TIMEOUT, alpha.node.output, poll=0.5)
+    alpha.aisctl("node", "remove", "node3", "--yes")
+    nodes = [parse_node(one.word) for one in (alpha, beta)]
+    assert alpha.file("corosync.conf") == configuration("cluster", nodes, takeover=False, device=None)
+    alpha.aisctl("node", "remove", "node2", "--yes")
+    reboot(alpha, observer)
+
+
+def test_survivor_of_two_takes_over_when_its_dead_peer_is_removed(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    (alpha, beta, _), observer = lab
+    quick_start([alpha, beta], observer, tmp_path / "draft.conf")
+    alpha.node.kill()
+    alpha.node.end_guard()
+    alpha.node.host.ip("link", "set", "eth0", "down")
+    beta.wait_for_members(1)
+    beta.aisctl("node", "remove", "node1", "--yes")
+    reboot(beta, observer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import difflib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -170,10 +170,13 @@ def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> lis
     ]
 
 
-def confirm_and_apply(files: Files, proposal: Proposal, question: str) -> tuple[dict[str, Any], str]:
+def confirm_and_apply(
+    files: Files, proposal: Proposal, question: str, on_confirmed: Callable[[], None] = lambda: None
+) -> tuple[dict[str, Any], str]:
     """Check a proposal, show it, ask and apply it. Return the result as JSON and as text."""
     output.note("\n\n".join(proposal.effects(checked(files, proposal))) + "\n")
     output.confirm(question)
+    on_confirmed()
     outcome = submit(files, proposal, is_check=False)
     text = f"Applied {' and '.join(proposal.texts)} on {', '.join(one.node for one in outcome.nodes)}."
     if outcome.absent:

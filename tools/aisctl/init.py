@@ -50,6 +50,11 @@ WAIT_FOR_ALL: Final = "After both nodes were down, the first one to start waits 
 TIMING: Final = {"early_token": 700, "lease": 6500, "token": 2500, "token_coefficient": 0}
 """The totem keys for three or more nodes. `token` is the longest with which a ring forms within the lease."""
 
+TIMING_COMMENT: Final = (
+    "    # The cluster continues without a silent node soon after early_token. The node keeps its",
+    "    # services and locks until its lease ends. For Pacemaker, remove these four keys.",
+)
+
 LEASE_WITH_DEVICE: Final = 7500
 """corosync-qnetd waits 6 s for a lost node before it votes, and the other nodes' leases must outlast that."""
 
@@ -88,11 +93,7 @@ def configuration(name: str, nodes: Sequence[NewNode], *, takeover: bool, device
         "    crypto_hash: sha256",
     ]
     if keys := timing(len(nodes), has_device=device is not None):
-        lines += [
-            "    # The cluster continues without a silent node soon after early_token. The node keeps its",
-            "    # services and locks until its lease ends. For Pacemaker, remove these four keys.",
-            *(f"    {key}: {value}" for key, value in keys.items()),
-        ]
+        lines += [*TIMING_COMMENT, *(f"    {key}: {value}" for key, value in keys.items())]
     lines += ["}", "", "nodelist {"]
     for nodeid, node in enumerate(nodes, start=1):
         links = [f"        ring{link}_addr: {address}" for link, address in enumerate(node.addresses)]

@@ -12,10 +12,40 @@ from aisexec.config.load import file_paths
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.changing import Proposal, confirm_and_apply
+from aisexec_tools.aisctl.entities import Request, connect
 from aisexec_tools.aisctl.files_client import Files
+from aisexec_tools.aisctl.init import TIMING_COMMENT, timing
 from aisexec_tools.aisctl.new_nodes import START, copy_commands, default_key_path, parse_node
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.scripts import own_scripts
+from libais.amf_admin import Operation
+
+
+def _without_early_ring(file: CorosyncFile, before: int) -> None:
+    """Give fewer than three nodes the timing of `aisctl init`, except for timeouts that the operator chose.
+
+    With `early_token`, each of two nodes would continue alone after a short outage, and fence the other.
+    """
+    has_device = bool(file.value("quorum.device", "model"))
+    if timing(len(file.sections("nodelist.node")), has_device=has_device):
+        return
+    written = timing(before, has_device=has_device)
+    keys = [key for key, value in written.items() if file.value("totem", key) == str(value)]
+    keys = [key for key in dict.fromkeys(["early_token", *keys]) if file.items("totem", key)]
+    for key in keys:
+        file.delete_items(file.items("totem", key))
+    for line in TIMING_COMMENT:
+        file.delete_line(line)
+    if keys:
+        output.note(
+            f"These keys of section totem suit only three or more nodes, and are removed: {', '.join(keys)}."
+        )
+
+
+def _confirm_off(name: str, nodeid: str) -> None:
+    """Pass on the operator's word, so that no partition waits for the node after its removal."""
+    with connect() as amf:
+        Request(amf, name, no_wait=True, timeout=0.0).send(Operation.GONE, nodeid)
 
 
 @contextmanager
@@ -81,10 +111,13 @@ def add(word: str, nodeid: int | None) -> int:
 @output.yes_option
 @output.json_option
 def remove(name: str) -> int:
-    """Remove a stopped node from corosync.conf and from the `nodes` lines of amf.conf, on all nodes.
+    """Remove a stopped or dead node from corosync.conf and from the `nodes` lines of amf.conf, on all nodes.
 
-    First run `systemctl disable --now corosync` on that node. two_node and expected_votes follow the number
-    of nodes. Comments and layout stay. This needs root, quorum and an encrypted cluster.
+    First run `systemctl disable --now corosync` on that node, or make sure that it is powered off. As with
+    `aisctl node confirm-off`, its services fail over at once, so this can lose data if it is still running.
+
+    two_node, expected_votes and the timeouts follow the number of nodes. Comments and layout stay. This needs
+    root, quorum and an encrypted cluster.
     """
     with Files() as files:
         state = files.state()
@@ -96,20 +129,24 @@ def remove(name: str) -> int:
             raise CommandError(
                 f"there is no node {name} in nodelist" + (f"; it has {known}" if known else "")
             )
-        name = value_of(node, "name") or name
-        if value_of(node, "nodeid") in map(str, state.members):
+        name, nodeid = value_of(node, "name") or name, value_of(node, "nodeid")
+        if nodeid in map(str, state.members):
             advice = "Run `systemctl disable --now corosync` there, and then this command on another node."
             raise CommandError(f"{name} is running\n{advice}")
         with _editing(file):
             remove_node(file, node)
+            _without_early_ring(file, before=len(file.sections("nodelist.node")) + 1)
             texts = {COROSYNC_CONF: file.text}
             if (old := loaded[AMF_CONF]) is not None and (new := without_node(old, name)) != old:
                 texts[AMF_CONF] = new
         question = (
-            f"If {name} is only cut off, the cluster may no longer be able to fence it, and services can run"
-            f" twice and lose data. Is {name} stopped, and should it be removed?"
+            f"The other nodes will take over from {name} without fencing it. If it is only cut off, services"
+            f" run twice and can lose data. Is {name} stopped or powered off, and should it be removed?"
         )
-        document, text = confirm_and_apply(files, Proposal(state, texts, allows_missing=True), question)
+        proposal = Proposal(state, texts, allows_missing=True)
+        document, text = confirm_and_apply(
+            files, proposal, question, lambda: _confirm_off(name, nodeid or name)
+        )
     advice = f"{name} still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
     output.result({**document, "removed": name}, f"{text}\n{advice}")
     return output.OK

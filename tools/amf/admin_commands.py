@@ -93,7 +93,9 @@ def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], ent
         return all((row.note == "maintenance") is wanted for row in own)
     places = places_of(now, own)
     if operation is Operation.GONE:
-        return all(row.entity is not Entity.ASSIGNMENT for row in places)
+        # A node that has no row, such as a voter or a removed node, can still be named by its id.
+        gone = {str(row.nodeid) for row in own} or {entity}
+        return not any(row.entity is Entity.ASSIGNMENT and str(row.nodeid) in gone for row in now)
     if operation is Operation.PROMOTE_WITH_DATA_LOSS:
         return _active(places) == {row.nodeid for row in named(now, node)}
     if operation is Operation.SI_SWAP:
