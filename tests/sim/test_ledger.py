@@ -221,15 +221,18 @@ def test_node_with_a_new_disk_does_not_take_over_on_the_vote_of_the_device(fault
     assert bool(starts) == takes_over
 
 
-CONFIRMED = "15 use 1 10 amf\n16 amf.gone 1 10 5\n"
+CONFIRMED = "15 use 1 10 amf\n16 amf.gone 1 10 4\n16 amf.gone 1 10 5\n"
 
 
-@pytest.mark.parametrize(("more", "claim"), [("", Claim.NOTHING), (CONFIRMED, Claim.EVERYTHING)])
-def test_missing_node_needs_proof_after_a_restart_with_a_new_disk(more, claim):
+@pytest.mark.parametrize(
+    ("more", "claim"),
+    [("", Claim.NOTHING), (CONFIRMED, Claim.EVERYTHING), ("12 start 4\n", Claim.EVERYTHING)],
+)
+def test_missing_nodes_need_proof_unless_the_intact_disks_are_a_majority(more, claim):
     plan = "seed 1\nnodes 1 2 3 4 5\nquorum provider=1\nheal 25\n"
     plan += "".join(f"0 start {nodeid}\n" for nodeid in range(1, 6))
     plan += "5 unplug 1\n5 unplug 2\n5 lose 3\n5 unplug 4\n5 unplug 5\n6 start 1\n6 start 2\n6 start 3\n"
-    simulation = Simulation(parse(plan + "12 start 4\n" + more), trace=False)
+    simulation = Simulation(parse(plan + more), trace=False)
     assert not simulation.run().what
     decision = simulation.network.nodes[1].executive.services[Ledger.id].decision
     assert decision.claim(Use.LOCKS) is claim

@@ -17,6 +17,7 @@ The comments use these terms:
     witness     a member that still remembers a term, because it has not crashed since
     doubted     a set of charters is doubted if a charter may have been lost with a disk; every takeover
                 then needs proof
+    intact      a node is intact unless it may have lost a charter with its disk
     wait        what a term knows about an absent node: its deadline, and which of its uses are released
 
 The core has no state and sends nothing:

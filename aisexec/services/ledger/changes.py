@@ -6,19 +6,23 @@ tests/model/ledger.pml.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Set
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from functools import reduce
 from math import inf
 from operator import and_
 from typing import Final
 
-from aisexec.services.ledger.charter import Charter, Charters, Use, Voters
+from aisexec.services.ledger.charter import EVERY_NODE, Charter, Charters, FenceScope, Use, Voters
 from aisexec.services.ledger.decision import Decision
 from aisexec.services.ledger.facts import Facts
+from aisexec.services.ledger.terms import removed
 
 CHARTERS_MAX: Final = 32
 """The limit on a term's charters. At the limit, the term adds no charter until a commit shrinks the set."""
+
+REMOVED_MAX: Final = 64
+"""How many removed nodes a charter records. Beyond that it forgets the lowest ids, which are the oldest."""
 
 
 def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
@@ -31,20 +35,44 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
     if voters is None:
         return None
     wishes, charters = facts.ring.wishes, facts.memory.charters
-    takeover = reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE
-    charter = Charter(
-        voters,
-        max(wish.lease_ms for wish in wishes),
-        max(wish.device_ms for wish in wishes),
-        any(wish.requires_fence for wish in wishes),
-        takeover,
-    )
+    charter = combined(wishes, voters)
     # An absent node that a charter lists as in maintenance keeps that entry until the node is released.
     # Otherwise each restart of its daemon would change the charter.
     absent = {nodeid for one in charters.each for nodeid in one.unleased} & {*decision.awaited(Use.SERVICES)}
     unleased = absent.union(*(wish.unleased for wish in wishes)) & voters.nodes
     needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
-    return replace(charter, unleased=tuple(needs_entry))
+    # A disk that has missed the removal of a node can bring that node back into the set of a fresh term. The
+    # charter therefore records the proof, which would otherwise be lost with the term.
+    gone = sorted(removed(facts, charters.removed | _proven_off(decision)) - voters.nodes)
+    charter = replace(charter, unleased=tuple(needs_entry), removed=tuple(gone[-REMOVED_MAX:]))
+    return charter.for_previous_release() if facts.ring.has_previous_release else charter
+
+
+def combined(wishes: Sequence[Charter], voters: Voters) -> Charter:
+    """Return a charter for these voters that has the strictest timeouts and fence policy of the wishes."""
+    requires_fence = any(wish.requires_fence for wish in wishes)
+    return Charter(
+        voters,
+        max(wish.lease_ms for wish in wishes),
+        max(wish.device_ms for wish in wishes),
+        requires_fence,
+        reduce(and_, (wish.takeover for wish in wishes)) if voters.stands_alone else Use.NONE,
+        scope=_scope(wishes, voters) if requires_fence and not voters.is_proof_only else EVERY_NODE,
+    )
+
+
+def _scope(wishes: Sequence[Charter], voters: Voters) -> FenceScope:
+    """Return the scope that exempts a node only if every wish does."""
+    scopes, nodes = {wish.scope for wish in wishes}, tuple(sorted(voters.nodes))
+    hosts, fenceable = (
+        tuple(nodeid for nodeid in nodes if any(use in one.uses_of(nodeid) for one in scopes))
+        for use in (Use.SERVICES, Use.LOCKS)
+    )
+    return EVERY_NODE if hosts == fenceable == nodes else FenceScope(True, hosts, fenceable)
+
+
+def _proven_off(decision: Decision) -> set[int]:
+    return {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
 
 
 def _voters(facts: Facts) -> Iterator[Voters]:
@@ -74,16 +102,19 @@ def next_change(facts: Facts, decision: Decision) -> Charters | None:
     committed = Charters((wanted,))
     if committed == charters or not may_commit(facts, decision, wanted):
         return None
-    return committed if is_stored(facts) and is_obeyed(facts, wanted) else None
+    return committed if is_stored(facts, decision, wanted) and is_obeyed(facts, wanted) else None
 
 
 def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
-    """Return True if `wanted` can be committed as soon as all members have stored it and comply with it."""
+    """Return True if `wanted` can be committed as soon as the members have stored it and comply with it."""
+    return is_clear(decision) and _are_enough(facts, decision, wanted, facts.ring.statuses.keys())
+
+
+def _are_enough(facts: Facts, decision: Decision, wanted: Charter, disks: Set[int]) -> bool:
     # A node that is proven off, and that `wanted` removes, is treated as if it had stored `wanted`. This
     # assumes that the node never forms a ring of its own (assumption 1 in docs/internals/ledger.md).
-    proven = {nodeid for nodeid, one in decision.absences.items() if one.wait.proven == Use.ALL}
-    disks = facts.ring.statuses.keys() | (proven - wanted.voters.nodes)
-    return is_clear(decision) and covers(facts.memory.charters.with_charters([wanted]), disks)
+    overridden = (_proven_off(decision) | set(wanted.removed)) - wanted.voters.nodes
+    return covers(facts.memory.charters.with_charters([wanted]), disks | overridden)
 
 
 def is_clear(decision: Decision) -> bool:
@@ -96,10 +127,16 @@ def covers(charters: Charters, disks: Set[int]) -> bool:
     return charters.covers(disks)
 
 
-def is_stored(facts: Facts) -> bool:
-    """Return True if every member has synced the current set of charters to its disk."""
+def is_stored(facts: Facts, decision: Decision, wanted: Charter) -> bool:
+    """Return True if the members that have synced the current set of charters cover.
+
+    A daemon of release 1.5.0 trusts its disk after a restart, so beside one every member must have synced.
+    """
     ring = facts.ring
-    return all(one.stored == ring.changes for one in ring.statuses.values())
+    disks = {nodeid for nodeid, one in ring.statuses.items() if one.stored == ring.changes}
+    if ring.has_previous_release and disks != ring.statuses.keys():
+        return False
+    return _are_enough(facts, decision, wanted, disks)
 
 
 def is_obeyed(facts: Facts, wanted: Charter) -> bool:
@@ -123,9 +160,11 @@ def obeyed_at(facts: Facts, charter: Charter) -> float:
         return inf
     # The longest lease of the set must run out first if `charter` puts this node's locks under a lease or
     # shortens the lease, because lock clients learn of a new lease only with their next request. The same
-    # holds if `charter` stops requiring a fence, because a paused guard process may still assume that this
-    # node is fenced before any takeover.
-    counts_on_fence = any(one.requires_fence > charter.requires_fence for one in charters.each)
+    # holds if `charter` stops requiring this node's fence, because a paused guard process may still assume
+    # that this node is fenced before any takeover.
+    counts_on_fence = any(
+        Use.SERVICES in one.fenced_for(here) & ~charter.fenced_for(here) for one in charters.each
+    )
     if Use.LOCKS in lost or counts_on_fence or charter.lease_ms / 1000 < charters.awaited_lease:
         return facts.restricted_at + charters.awaited_lease
     return -inf

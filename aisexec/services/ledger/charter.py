@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import IntFlag
 from functools import reduce
 from operator import and_, or_
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+_ADDED: Final = {"added": True}
+"""Marks a field that release 1.5.0 cannot read. The codec leaves it out while it has its default."""
 
 
 class Use(IntFlag):
@@ -59,6 +62,28 @@ class Voters:
 
 
 @dataclass(frozen=True, slots=True, order=True)
+class FenceScope:
+    """The nodes to which a required fence applies. By default it applies to all.
+
+    A node that only votes often has no fence device, and must not block the cluster when it is lost.
+    """
+
+    is_limited: bool = False
+    hosts: tuple[int, ...] = ()
+    """The nodes that may run services, sorted."""
+    fenceable: tuple[int, ...] = ()
+    """The nodes that have a fence device, sorted."""
+
+    def uses_of(self, nodeid: int) -> Use:
+        """Return the uses that a required fence protects on this node."""
+        services = Use.SERVICES if nodeid in self.hosts or not self.is_limited else Use.NONE
+        return services | (Use.LOCKS if nodeid in self.fenceable or not self.is_limited else Use.NONE)
+
+
+EVERY_NODE: Final = FenceScope()
+
+
+@dataclass(frozen=True, slots=True, order=True)
 class Charter:
     """The settings that all nodes obey. Configuration files and maintenance mode only propose a charter."""
 
@@ -71,6 +96,18 @@ class Charter:
     """The uses that `two_node_takeover` lets a node take over without proof, at the risk of two holders."""
     unleased: tuple[int, ...] = ()
     """The nodes in maintenance, whose services need no lease."""
+    scope: FenceScope = field(default=EVERY_NODE, metadata=_ADDED)
+    removed: tuple[int, ...] = field(default=(), metadata=_ADDED)
+    """The nodes that were proven off and then removed from the nodelist. An older charter may list them."""
+
+    def for_previous_release(self) -> Charter:
+        """Return a charter that release 1.5.0 can read. It is at least as strict as this one."""
+        return replace(self, scope=EVERY_NODE, removed=())
+
+    def fenced_for(self, nodeid: int) -> Use:
+        """Return the uses that may be taken over from a node only after the required fence."""
+        is_required = self.requires_fence and nodeid in self.voters.nodes
+        return self.scope.uses_of(nodeid) if is_required else Use.NONE
 
     def kept_by(self, nodeid: int) -> Use:
         """Return the uses that a node keeps indefinitely, even when it is isolated."""
@@ -106,6 +143,14 @@ class Charters(NamedTuple):
 
     def with_charters(self, others: Iterable[Charter]) -> Charters:
         return self._replace(each=tuple(sorted({*self.each, *others})))
+
+    def for_previous_release(self) -> Charters:
+        return self._replace(each=()).with_charters(one.for_previous_release() for one in self.each)
+
+    @property
+    def removed(self) -> frozenset[int]:
+        """The nodes that any charter records as proven off and removed."""
+        return frozenset(nodeid for one in self.each for nodeid in one.removed)
 
     @property
     def nodes(self) -> frozenset[int]:

@@ -29,7 +29,13 @@ from aisexec.services.ledger.facts import (
 FUNCTION: Final = 7
 """The function number of all ledger messages. The lower numbers are retired."""
 
-FILE_FORMAT: Final = 2
+FILE_FORMAT: Final = 3
+PREVIOUS_FORMAT: Final = 2
+"""The format of release 1.5.0. It is written if it can hold the charters, so that a downgrade reads them."""
+
+_STATUS_FIELDS: Final = Status._fields.index("is_intact")
+"""The number of fields that release 1.5.0 expects in a `Status`."""
+_STATUS_DEFAULTS: Final = plain(tuple(Status._field_defaults[one] for one in Status._fields[_STATUS_FIELDS:]))
 
 _HEAD: Final = struct.Struct("<QB")
 """The header: the ring's sequence number, and the index of the message type in `_KINDS`. JSON follows."""
@@ -45,9 +51,17 @@ _INVALID: Final = (LookupError, TypeError, ValueError, AttributeError, Recursion
 
 def encode(ring_seq: int, message: LedgerMessage) -> bytes:
     """Encode a message. Receivers apply it only in the ring with this sequence number."""
-    body = json.dumps(plain(message), separators=(",", ":")).encode()
+    fields = plain(message)
+    if (status := _status_in(type(message), fields))[_STATUS_FIELDS:] == _STATUS_DEFAULTS:
+        del status[_STATUS_FIELDS:]
+    body = json.dumps(fields, separators=(",", ":")).encode()
     header = EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, FUNCTION), MESSAGE_SIZE + len(body)))
     return header + _HEAD.pack(ring_seq, _KINDS.index(type(message))) + body
+
+
+def _status_in(kind: type, fields: Any) -> Any:
+    """Return the list of the `Status` among a message's plain fields, or an empty list."""
+    return fields[0] if kind is Hello else fields if kind is Status else []
 
 
 def decode(data: bytes) -> tuple[int, LedgerMessage]:
@@ -61,7 +75,10 @@ def decode(data: bytes) -> tuple[int, LedgerMessage]:
 
 @lru_cache(maxsize=64)  # most members send the same hello
 def _decode(kind: int, body: bytes) -> LedgerMessage:
-    message: LedgerMessage = typed(_KINDS[kind], _parse(body))
+    fields = _parse(body)
+    if len(status := _status_in(_KINDS[kind], fields)) == _STATUS_FIELDS:
+        status.extend(_STATUS_DEFAULTS)
+    message: LedgerMessage = typed(_KINDS[kind], fields)
     if isinstance(message, Change):
         _check(message.charters)
     if isinstance(message, Hello | Status):
@@ -90,7 +107,7 @@ def _check_memory(memory: Memory) -> None:
 def _check(charters: Charters) -> None:
     if not charters.each or not all(one.lease_ms and one.voters.votes for one in charters.each):
         raise ValueError("a charter is missing, or has no lease or no nodes")
-    _check_32_bits(charters.nodes)
+    _check_32_bits(charters.nodes | charters.removed)
 
 
 def _check_32_bits(numbers: Iterable[int]) -> None:
@@ -129,7 +146,8 @@ class LedgerFile:
 
 def encode_file(charters: Charters, stop_ms: dict[int, int]) -> bytes:
     """Return the contents of the ledger file."""
-    contents = LedgerFile(FILE_FORMAT, *charters, tuple(sorted(stop_ms.items())))
+    version = PREVIOUS_FORMAT if charters == charters.for_previous_release() else FILE_FORMAT
+    contents = LedgerFile(version, *charters, tuple(sorted(stop_ms.items())))
     return json.dumps(plain(contents)).encode() + b"\n"
 
 
@@ -152,8 +170,8 @@ def decode_file(content: bytes, nodeid: int) -> tuple[Charters | None, dict[int,
                 # confirmed that its services need no lease, so the lease still applies.
                 unleased.discard(nodeid)
             return None, {one: typed(int, stop_ms) for one, stop_ms in times.items()}, tuple(sorted(unleased))
-        if saved["format"] != FILE_FORMAT:
-            raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 and 2")
+        if saved["format"] not in (PREVIOUS_FORMAT, FILE_FORMAT):
+            raise ValueError(f"it has format {saved['format']}, and this release reads formats 1 to 3")
         file: LedgerFile = typed(LedgerFile, saved)
         _check(charters := Charters(file.charters, file.is_doubted))
         _check_32_bits(stop_ms for _, stop_ms in file.stop_ms)

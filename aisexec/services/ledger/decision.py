@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from enum import IntEnum
 from functools import reduce
 from math import inf
-from operator import and_
+from operator import and_, or_
 from typing import NamedTuple
 
 from aisexec.services.ledger.charter import Charters, Use
@@ -123,6 +123,9 @@ def decide(facts: Facts, now: float) -> Decision:
     # the charters is always safe. It is needed when the configuration adds nodes, because the new nodes may
     # know none of the agreed charters, and so may not know that this node holds without a lease.
     by_wish = charters if facts.wish is None else Charters((facts.wish,))
+    # The other nodes may have ended this node's maintenance while its disk was full. They cannot have changed
+    # what it keeps, because a proof-only charter is dropped only after all disks have its successor.
+    unleased = charters.unleased_for(here) if facts.are_charters_current else charters.kept_by(here)
     decision = Decision(
         is_deciding=not ring.is_decided,
         accepts_commands=ring.has_term,
@@ -130,10 +133,10 @@ def decide(facts: Facts, now: float) -> Decision:
         lease=charters.own_lease,
         may_hold=charters.lists(here),
         kept=charters.kept_by(here) & by_wish.kept_by(here),
-        unleased=charters.unleased_for(here) & by_wish.unleased_for(here),
+        unleased=unleased & by_wish.unleased_for(here),
         inherited=charters.ever_unleased_for(here) & by_wish.ever_unleased_for(here),
         requires_fence=requires_fence(facts),
-        is_fenced_first=all(one.requires_fence for one in charters.each),
+        is_fenced_first=all(Use.SERVICES in one.fenced_for(here) for one in charters.each),
     )
     if not (ring.has_term and facts.is_quorate):
         return decision
@@ -170,6 +173,12 @@ def requires_fence(facts: Facts) -> bool:
     return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.wishes))
 
 
+def fenced_for(facts: Facts, nodeid: int) -> Use:
+    """Return the uses for which a node has to be fenced. Members' files can add to the charters."""
+    charters = (*facts.memory.charters.each, *facts.ring.wishes)
+    return reduce(or_, (one.fenced_for(nodeid) for one in charters))
+
+
 def judge(facts: Facts, wait: Wait) -> Absence:
     """Rule RELEASE: return the conditions that end the wait for an absent node.
 
@@ -185,14 +194,9 @@ def judge(facts: Facts, wait: Wait) -> Absence:
         # storage leaves it running, so every use needs proof that it is off.
         needs_proof = Use.ALL
     elif requires_fence(facts) and not wait.is_cut_off:
-        # A paused machine can resume after its lease has expired, so a timeout is not enough. A timeout still
-        # releases the services of a node that hosts none or has a watchdog (`reset_ms`), and the locks of a
-        # node without a fence device. A node that only votes often has no such device, and must not block the
-        # cluster.
-        if nodeid in facts.services.hosts and not times.reset_ms:
-            needs_proof |= Use.SERVICES
-        if nodeid in facts.fenceable:
-            needs_proof |= Use.LOCKS
+        # A paused machine can resume after its lease has expired, so a timeout is not enough. A watchdog
+        # (`reset_ms`) replaces the fence for services.
+        needs_proof |= fenced_for(facts, nodeid) & (~Use.SERVICES if times.reset_ms else Use.ALL)
     stop_time = max(times.stop_ms / 1000, facts.services.stop_times.get(nodeid, 0.0))
     return Absence(wait, needs_proof, wait.until + (times.reset_ms / 1000 or stop_time))
 

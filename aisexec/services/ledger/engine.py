@@ -149,8 +149,6 @@ class Ledger(Service):
         # If a reload shortens the quorum device's timeout, keep the old value: a timer that was started with
         # the old value may still be running.
         self._wish = replace(wish, device_ms=max(wish.device_ms, self._wish.device_ms * bool(wish.device_ms)))
-        if not self._has_charter:
-            self.facts.memory = self.facts.memory._replace(charters=storage.doubted(self._wish))
         ring = self.facts.ring
         self.facts.is_forced = quorum_view(self.context).overrides(ring.seq, ring.members)
         self.fences.configure()
@@ -196,7 +194,8 @@ class Ledger(Service):
 
         If the ledger file has older charters than that memory, the next update rewrites the file.
         """
-        self.facts.memory = handover.memory
+        self.facts.memory, self.facts.are_charters_current = handover.memory, True
+        self.facts.is_intact |= not handover.memory.charters.is_doubted
         self._vote_needed_since = -inf  # the device may have voted for others meanwhile
         self.fences.confirmed_off.update(handover.confirmed_off)
         self.fences.lost_at.update(handover.lost_at)
@@ -221,16 +220,21 @@ class Ledger(Service):
 
     def _decide(self) -> Decision:
         facts = self.facts
-        facts.wish = replace(self._wish, unleased=(facts.nodeid,) * facts.services.wants_unleased)
+        self._read_wish()
         self._record_times(facts.nodeid, facts.services.times)
-        has_device = self.fences.fencing.config.has_device
-        facts.fenceable = frozenset(one.nodeid for one in facts.memory.waits if has_device(one.nodeid))
         decision = decide(facts, self.context.now)
         # Record the releases, so that neither a reload nor a continuing term revokes them.
         if decision.term is not None:
             waits = tuple(one.wait for one in decision.absences.values())
             facts.memory = facts.memory._replace(waits=waits, settled=decision.settled)
         return decision
+
+    def _read_wish(self) -> None:
+        facts = self.facts
+        wish = settings.with_services(self._wish, facts.nodeid, facts.services)
+        facts.wish = wish.for_previous_release() if facts.ring.has_previous_release else wish
+        if not self._has_charter:
+            facts.memory = facts.memory._replace(charters=storage.doubted(facts.wish))
 
     def _carry_out(self, decision: Decision) -> None:
         context, facts = self.context, self.facts
@@ -269,6 +273,9 @@ class Ledger(Service):
             facts.times[facts.nodeid],
             facts.services.has_failed_stop,
         )
+        if not facts.ring.has_previous_release:
+            ended = tuple(sorted(facts.services.maintenance_ended - facts.ring.members))
+            status = status._replace(is_intact=facts.is_intact, maintenance_ended=ended)
         if not (facts.ring.has_term and facts.memory.charters.is_changing):
             return status
         obeys = tuple(place for place, at in enumerate(self._obeyed_at()) if at <= self.context.now)
@@ -388,7 +395,9 @@ class Ledger(Service):
         facts.ring.changes += 1
         if charters.each != facts.memory.charters.each:
             facts.restricted_at = self.context.now
-        facts.memory = facts.memory._replace(charters=charters)
+        facts.memory, facts.are_charters_current = facts.memory._replace(charters=charters), True
+        # A coordinator of release 1.5.0 continues a doubted term with any member, which can lose a charter.
+        facts.is_intact = not charters.is_doubted or (facts.is_intact and not facts.ring.has_previous_release)
 
     def _on_confirm_off(self, message: ConfirmOff) -> None:
         facts, ring, (term, nodeid, is_running) = self.facts, self.facts.ring, message
@@ -432,7 +441,12 @@ class Ledger(Service):
             self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
         known = facts.memory.charters.nodes
         facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
-        facts.ring = Ring(ring_id.seq, frozenset(members))
+        facts.ring = Ring(
+            ring_id.seq, frozenset(members), has_previous_release=bool(context.previous_release)
+        )
+        if facts.ring.has_previous_release:
+            facts.memory = facts.memory._replace(charters=facts.memory.charters.for_previous_release())
+        self._read_wish()
         facts.times = {one: times for one, times in facts.times.items() if one in {*known, *members}}
         facts.is_forced = self._is_broken = self._is_proposing = False
         self._sent_status = None

@@ -67,9 +67,9 @@ class Explanations:
 
         That is so if the node's locks need proof, but the node is in maintenance or has no fence device.
         """
-        services, fences, absences = self._facts.services, self._fences, decision.absences
+        facts, fences, absences = self._facts, self._fences, decision.absences
         awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
-        return any(services.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
+        return any(facts.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
 
     def waiting_for(self, use: Use) -> list[str]:
         """Return the obstacles to a grant or takeover, as phrases to follow "waiting for"."""
@@ -132,7 +132,7 @@ class Explanations:
                 return f"the watchdog to reset {name}, in {seconds:.1f} s"
             return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
         may_fence = fences.fencing.config.is_configured and not absence.wait.is_cut_off
-        if may_fence and not self._facts.services.is_in_maintenance(nodeid):
+        if may_fence and not self._facts.is_in_maintenance(nodeid):
             seconds = fences.grace(nodeid)
             when = f", unless it returns within its lease, in {seconds:.1f} s" if seconds else ""
             return fences.fencing.progress(nodeid) or f"fencing of {name}{when}"
@@ -216,14 +216,14 @@ class Explanations:
         # is enough.
         needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
         is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
-        may_fence = is_enough and not (absence.wait.is_cut_off or facts.services.is_in_maintenance(nodeid))
+        may_fence = is_enough and not (absence.wait.is_cut_off or facts.is_in_maintenance(nodeid))
         return Release.FENCE if may_fence else Release.OPERATOR
 
     def disk_release_of(self, nodeid: int) -> Release:
         """Return what must happen before a node's exclusive disks can be taken over. See `release_of`."""
         if self._if_lost(nodeid).wait.times.reset_ms:
             return self.release_of(nodeid)
-        may_fence = self._fences.with_device([nodeid]) and not self._facts.services.is_in_maintenance(nodeid)
+        may_fence = self._fences.with_device([nodeid]) and not self._facts.is_in_maintenance(nodeid)
         return max(self.release_of(nodeid), Release.FENCE if may_fence else Release.OPERATOR)
 
     def loss_of(self, nodeid: int, lost: Set[int], target: int, stop_time: float | None, digest: int) -> Loss:

@@ -117,6 +117,11 @@ class Status(NamedTuple):
 
     A charter is committed only once no member can still hold anything that it forbids.
     """
+    # Release 1.5.0 cannot read the remaining fields, so they keep their defaults while it is in the ring.
+    is_intact: bool = False
+    """See `Facts.is_intact`."""
+    maintenance_ended: tuple[int, ...] = ()
+    """The absent nodes among `Services.maintenance_ended`."""
 
 
 class Hello(NamedTuple):
@@ -166,7 +171,7 @@ class Services(NamedTuple):
 
     names: Mapping[int, str] = {}
     hosts: frozenset[int] = frozenset()
-    """The nodes that may run services. The remaining nodes only vote."""
+    """The nodes that may run services according to this node. It proposes them for the charter."""
     in_maintenance: frozenset[int] = frozenset()
     """The nodes in maintenance, which are not fenced automatically. The id 0 stands for all nodes."""
     workload: Mapping[int, int] = {}
@@ -180,9 +185,8 @@ class Services(NamedTuple):
     has_failed_stop: bool = False
     may_have_disks: frozenset[int] = frozenset()
     """The absent nodes that may have an exclusive disk. They are fenced even after their release by time."""
-
-    def is_in_maintenance(self, nodeid: int) -> bool:
-        return not self.in_maintenance.isdisjoint((0, nodeid))
+    maintenance_ended: frozenset[int] = frozenset()
+    """The nodes whose maintenance an operator has ended, but which may not know that yet."""
 
 
 @dataclass(slots=True)
@@ -205,6 +209,8 @@ class Ring:
     has_term: bool = False
     changes: int = 0
     """The number of times that the members have adopted a set of charters."""
+    has_previous_release: bool = False
+    """True if a member runs release 1.5.0. The ring then uses that release's more cautious rules."""
 
     @property
     def wishes(self) -> list[Charter]:
@@ -224,11 +230,13 @@ class Facts:
     """The charter that this node proposes, from its current configuration and maintenance mode."""
     times: dict[int, StopTimes] = field(default_factory=dict)
     """The stop times that each node has announced. The ledger file keeps the longest time for each node."""
-    fenceable: frozenset[int] = frozenset()
-    """The absent nodes for which `fence_required` means that only a fence or other proof releases locks.
+    is_intact: bool = False
+    """True unless this node may have lost a charter with its disk (rule EMPTY).
 
-    These are the nodes that have a fence device, or all absent nodes if this node has no fencing configured.
+    A node with a new disk becomes intact when it adopts a set of charters that is not doubted.
     """
+    are_charters_current: bool = False
+    """False while the charters come from the disk alone, which may have missed a commit (rule CHANGE)."""
     lineage: int = 0
     """A counter that increases with each new term, unless that term continues this node's own last term."""
     is_quorate: bool = False
@@ -240,6 +248,20 @@ class Facts:
     """The time of this node's last `BeginTerm` or `Change` in this ring, or else of its hello."""
     restricted_at: float = 0.0
     """The time when this node's charters last changed, or else when its daemon started."""
+
+    def is_in_maintenance(self, nodeid: int) -> bool:
+        """Return True if a node must be spared by automatic fencing.
+
+        This node's own table may be empty or outdated, so the node's wish or a charter counts, too. A charter
+        lists a lost node until it is released, unless a member has seen its maintenance end.
+        """
+        statuses = self.ring.statuses
+        if not self.services.in_maintenance.isdisjoint((0, nodeid)):
+            return True
+        if nodeid in statuses:
+            return nodeid in statuses[nodeid].wish.unleased
+        ended = self.services.maintenance_ended.union(*(one.maintenance_ended for one in statuses.values()))
+        return nodeid not in ended and any(nodeid in one.unleased for one in self.memory.charters.each)
 
     @property
     def has_had_term(self) -> bool:

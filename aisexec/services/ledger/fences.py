@@ -256,10 +256,10 @@ class Fences:
             if wait.released == Use.ALL and nodeid not in self._facts.services.may_have_disks:
                 continue
             is_fenced = wait.is_cut_off or nodeid in self.known_off or nodeid in self._cut_off
-            is_spared = nodeid == UNLISTED or self._facts.services.is_in_maintenance(nodeid)
+            is_spared = nodeid == UNLISTED or self._facts.is_in_maintenance(nodeid)
             # An attempt to fence a node without a fence device only logs that the device is missing. Make
             # that attempt only if the takeover needs proof, so that the log explains the wait.
-            is_useful = nodeid in self._facts.fenceable or absence.needs_proof & ~wait.released
+            is_useful = self.fencing.config.has_device(nodeid) or absence.needs_proof & ~wait.released
             if is_useful and not (is_fenced or is_spared):
                 # A node that has not joined yet may just be slow to boot, so it gets one lease to appear.
                 start = self._grace_end(nodeid) if self.has_joined(nodeid) else wait.until
@@ -309,10 +309,10 @@ class Fences:
 
         The result is empty without a term, or if a member has no ledger. Nodes in maintenance are left out.
         """
-        ring, services = self._facts.ring, self._facts.services
+        ring = self._facts.ring
         if self.decision.term is None or ring.statuses.keys() != ring.members:
             return {}
-        return {one: self.name_of(one) for one in ring.members if not services.is_in_maintenance(one)}
+        return {one: self.name_of(one) for one in ring.members if not self._facts.is_in_maintenance(one)}
 
     def can_power_off(self, nodeid: int) -> bool:
         """Return True if the given node has a fence device that can power it off."""
@@ -373,7 +373,7 @@ class Fences:
 
     def is_to_be_removed(self, nodeid: int) -> bool:
         """Return True if a member has to be fenced or reset because it failed to stop a service."""
-        if nodeid not in self.failed_stops or self._facts.services.is_in_maintenance(nodeid):
+        if nodeid not in self.failed_stops or self._facts.is_in_maintenance(nodeid):
             return False
         return self._context.map.text("amf.fence_failed_stop") != "no" and self._is_dispensable(nodeid)
 

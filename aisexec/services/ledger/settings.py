@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import ceil
 from typing import Final
 
@@ -9,8 +10,8 @@ from aisexec.services.base.lease import LEASE_KEY, configured_lease
 from aisexec.services.base.service import Context
 from aisexec.services.corosync.votequorum import view
 from aisexec.services.fencing.fencer import FenceConfig
-from aisexec.services.ledger.charter import Charter, Use, Voters
-from aisexec.services.ledger.facts import Status
+from aisexec.services.ledger.charter import Charter, FenceScope, Use, Voters
+from aisexec.services.ledger.facts import Services, Status
 
 TAKEOVER_KEYS: Final = {Use.LOCKS: "lck.two_node_takeover", Use.SERVICES: "amf.two_node_takeover"}
 
@@ -22,19 +23,28 @@ KEYS: Final = (
 
 
 def configured_charter(context: Context) -> Charter:
-    """Return the charter that this node's files and cmap keys describe, ignoring maintenance mode."""
+    """Return the charter that this node's corosync.conf and cmap keys describe, without what AMF adds."""
     quorum = view.quorum_view(context)
     votes = quorum.votes or ((context.nodeid, 1),)
     stands_alone = len(quorum.votes) == 1 or quorum.is_pair
     is_proof_only = stands_alone or quorum.may_be_shared or not quorum.votes
     uses = (use for use, key in TAKEOVER_KEYS.items() if quorum.is_pair and context.map.text(key) == "yes")
+    fencing = FenceConfig(context)
+    fenceable = (nodeid for nodeid, _ in votes if fencing.is_configured and fencing.has_device(nodeid))
     return Charter(
         Voters(votes, quorum.tie_breaker, quorum.device, is_proof_only, stands_alone),
         ceil(1000 * configured_lease(context)),
         quorum.device_ms,
-        FenceConfig(context).is_required,
+        fencing.is_required,
         Use(sum(uses)),
+        scope=FenceScope(is_limited=True, fenceable=tuple(fenceable)),
     )
+
+
+def with_services(configured: Charter, nodeid: int, services: Services) -> Charter:
+    """Return a node's wish: its configured charter, with the hosts of services and its own maintenance."""
+    scope = replace(configured.scope, hosts=tuple(sorted(services.hosts)))
+    return replace(configured, unleased=(nodeid,) * services.wants_unleased, scope=scope)
 
 
 def fence_policy(status: Status) -> set[str]:

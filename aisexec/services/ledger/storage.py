@@ -9,6 +9,7 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
 from aisexec.services.ledger import codec
+from aisexec.services.ledger.changes import combined
 from aisexec.services.ledger.charter import Charter, Charters
 from aisexec.services.ledger.facts import Facts, Memory, StopTimes
 from aisexec.totem.types import LOG_ERR
@@ -21,7 +22,7 @@ SYNC_POLL_MIN, SYNC_POLL_MAX = 0.005, 1.0
 
 def doubted(wish: Charter) -> Charters:
     """Rule EMPTY: return the charters for a node that has stored none: its configured one, as doubted."""
-    return Charters((wish,), is_doubted=True)
+    return Charters((combined([wish], wish.voters),), is_doubted=True)
 
 
 class Storage:
@@ -46,8 +47,9 @@ class Storage:
             self._context.log(LOG_ERR, f"{text}. This node will get a new one from the other nodes")
         if charters is not None and machine.is_synced(LEDGER_FILE):
             self._written = charters, stop_ms
-        first = doubted(replace(wish, unleased=unleased))
+        first = Charters((replace(doubted(wish).each[0], unleased=unleased),), is_doubted=True)
         facts.memory = Memory(charters or first, has_had_state=bool(content) or not machine.has_new_disk)
+        facts.is_intact = not facts.memory.charters.is_doubted
         facts.times = {nodeid: StopTimes(one) for nodeid, one in stop_ms.items()}
 
     @property
@@ -56,10 +58,11 @@ class Storage:
         return self._written is not None and self._poll is None
 
     def store(self, facts: Facts) -> None:
-        """Start writing the file, unless it is up to date."""
+        """Start writing the file, unless it is up to date. The file records only this disk's own doubt."""
         nodes, times = facts.memory.charters.nodes, facts.times.items()
         stop_ms = {nodeid: max(one.stop_ms, one.reset_ms) for nodeid, one in times if nodeid in nodes}
-        contents = facts.memory.charters, {nodeid: one for nodeid, one in stop_ms.items() if one}
+        charters = facts.memory.charters._replace(is_doubted=not facts.is_intact)
+        contents = charters, {nodeid: one for nodeid, one in stop_ms.items() if one}
         if contents != self._written:
             self._written = contents
             self._context.machine.store(LEDGER_FILE, codec.encode_file(*contents))

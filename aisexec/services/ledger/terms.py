@@ -6,13 +6,12 @@ The functions follow `may_begin_term`, `begin_term` and `break_rings` in tests/m
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Set
-from dataclasses import replace
 from functools import reduce
 from math import inf
 from operator import or_
 
 from aisexec.config.types.lease_length import takeover_time, with_drift
-from aisexec.services.ledger.charter import Charters, Use, Voters, united
+from aisexec.services.ledger.charter import Charter, Charters, Use, Voters, united
 from aisexec.services.ledger.facts import NO_TERM, UNLISTED, BeginTerm, Facts, Memory, StopTimes, TermId, Wait
 
 
@@ -22,7 +21,7 @@ def keeps_term(facts: Facts) -> bool:
     The quorum device's vote counts towards the majority only if the coordinator has had that vote without a
     break since it sent its last `BeginTerm` or `Change`.
     """
-    members = facts.ring.members | _overridden(facts)
+    members = facts.ring.members | _overridden(facts, facts.memory.charters)
     has_kept_vote = facts.voted_since <= facts.proposed_at
     return facts.is_quorate and facts.memory.charters.is_majority(members, with_device=has_kept_vote)
 
@@ -36,14 +35,21 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
     memories = ring.memories or dict.fromkeys(ring.statuses, facts.memory._replace(kept_device_vote=False))
     old = _continued(facts, memories, now) or _fresh(facts, memories, now)
     charters = old.charters
-    if not charters.is_majority(ring.members | _overridden(facts), with_device=facts.voted_since < inf):
+    if not has_majority(facts, charters):
         if not facts.is_forced:
             return None
         charters = _members_only(facts, charters)
     absent = (one for one in old.waits if one.nodeid not in ring.members)
-    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in ring.off else one for one in absent)
+    off = ring.off | removed(facts, old.charters.removed)
+    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in off else one for one in absent)
     escorts = tuple(sorted(ring.members - ring.statuses.keys()))
     return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
+
+
+def has_majority(facts: Facts, charters: Charters) -> bool:
+    """Rule TERM: return True if the ring could begin a term under these charters, given quorum."""
+    voters = facts.ring.members | _overridden(facts, charters)
+    return charters.is_majority(voters, with_device=facts.voted_since < inf)
 
 
 def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory | None:
@@ -57,7 +63,10 @@ def _continued(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memo
         witnesses = frozenset(own).union(*(one.escorts for one in own.values())) & facts.ring.members
         charters = united(one.charters for one in own.values())
         with_device = device_is_witness(facts, own.values())
-        if are_enough(charters, witnesses, with_device) and are_all(charters, witnesses, facts.ring.members):
+        is_whole = are_all(charters, witnesses, facts.ring.members) and keeps_disks(
+            facts, charters, witnesses
+        )
+        if is_whole and are_enough(charters, witnesses, with_device):
             waits = _joined(wait for one in own.values() for wait in one.waits)
             if not charters.is_majority(witnesses, with_device=False):
                 # The absent nodes may have renewed their leases until the quorum device voted for this ring.
@@ -82,6 +91,18 @@ def are_all(charters: Charters, witnesses: Set[int], members: Set[int]) -> bool:
     nodes in it.
     """
     return witnesses == members or not charters.is_proof_only
+
+
+def keeps_disks(facts: Facts, charters: Charters, witnesses: Set[int]) -> bool:
+    """Return False if a doubted term would replace the charters of an intact disk that it has not seen.
+
+    That disk may have the charter which was lost. A fresh term takes it up, and may then need no proof.
+    """
+    return not charters.is_doubted or _intact(facts) <= witnesses
+
+
+def _intact(facts: Facts) -> set[int]:
+    return {nodeid for nodeid, one in facts.ring.statuses.items() if one.is_intact}
 
 
 def stays_witness(charters: Charters, has_left_others: bool) -> bool:
@@ -146,11 +167,19 @@ def _fresh(facts: Facts, memories: Mapping[int, Memory], now: float) -> Memory:
 
 
 def is_doubted(facts: Facts, memories: Mapping[int, Memory], charters: Charters) -> bool:
-    """Rule EMPTY: return True if a member may have lost a charter, or has no ledger to store one."""
+    """Rule EMPTY: return True if a member may have lost a charter or has no ledger, and that matters.
+
+    It does not matter if the intact disks cover, because one of them then has every committed charter.
+    """
     has_state = any(one.has_had_state for one in memories.values())
     if not has_state and charters.covers(memories.keys()):
         return False  # the cluster is new
-    return charters.is_doubted or memories.keys() != facts.ring.members
+    return (charters.is_doubted or memories.keys() != facts.ring.members) and not are_intact(facts, charters)
+
+
+def are_intact(facts: Facts, charters: Charters) -> bool:
+    """Return True if the members with intact disks cover."""
+    return charters.covers(_intact(facts))
 
 
 def device_overlap(charters: Charters, members: Set[int]) -> float:
@@ -165,19 +194,20 @@ def device_overlap(charters: Charters, members: Set[int]) -> float:
 
 def removed(facts: Facts, nodes: Iterable[int]) -> frozenset[int]:
     """Return those of these nodes that no member's nodelist has."""
+    if any(one.expected_nodes for one in facts.ring.statuses.values()):
+        return frozenset()  # without a nodelist, no file removes a node
     return frozenset(nodes).difference(*(wish.voters.nodes for wish in facts.ring.wishes))
 
 
-def _overridden(facts: Facts) -> frozenset[int]:
+def _overridden(facts: Facts, charters: Charters) -> frozenset[int]:
     """Return the nodes that are proven off, and that no member's nodelist has any more.
 
     Such nodes are assumed to form no ring of their own (assumption 1 in docs/internals/ledger.md), so their
     votes count towards this ring's majority as if they were members.
     """
     waits = facts.memory.waits if facts.ring.has_term else ()
-    if any(one.expected_nodes for one in facts.ring.statuses.values()):
-        return frozenset()  # without a nodelist, no file removes a node
-    return removed(facts, {*facts.ring.off, *(one.nodeid for one in waits if one.proven == Use.ALL)})
+    proven = (one.nodeid for one in waits if one.proven == Use.ALL)
+    return removed(facts, {*facts.ring.off, *proven, *charters.removed})
 
 
 def _members_only(facts: Facts, charters: Charters) -> Charters:
@@ -189,7 +219,7 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
     votes = tuple((nodeid, 1) for nodeid in sorted(facts.ring.members))
     voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
     lease_ms = round(1000 * charters.awaited_lease)
-    return Charters((replace(wish, voters=voters, lease_ms=lease_ms, takeover=Use.NONE, unleased=()),))
+    return Charters((Charter(voters, lease_ms, wish.device_ms, wish.requires_fence),))
 
 
 def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:

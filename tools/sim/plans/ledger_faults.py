@@ -9,10 +9,11 @@ from collections.abc import Set
 
 from aisexec.services.base.newest_quorum import NewestQuorum
 from aisexec.services.data.lck.engine import Lck
-from aisexec.services.ledger import changes, terms
+from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
+from aisexec.services.ledger.facts import Facts
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("world")
@@ -132,7 +133,7 @@ def _change_clear() -> Patches:
 
 @mutation("ledger-change-stored", "a term commits a charter that is not on the members' disks", *TWO_HOLDERS)
 def _change_stored() -> Patches:
-    return [(changes, "is_stored", lambda facts: True)]
+    return [(changes, "is_stored", lambda facts, decision, wanted: True)]
 
 
 @mutation("ledger-change-obeyed", "a term commits a shorter lease than a guard enforces", *TWO_HOLDERS)
@@ -150,6 +151,38 @@ def _empty_doubt() -> Patches:
     return [(terms, "is_doubted", lambda facts, memories, charters: False)]
 
 
+@mutation("ledger-empty-cover", "a single intact disk ends the doubt", *TWO_HOLDERS)
+def _empty_cover() -> Patches:
+    return [(terms, "are_intact", lambda facts, charters: True)]
+
+
+@mutation("ledger-continue-doubt", "a doubted term replaces the charters of an intact disk", *TWO_HOLDERS)
+def _continue_doubt() -> Patches:
+    return [(terms, "keeps_disks", lambda facts, charters, witnesses: True)]
+
+
+@mutation("ledger-release-charter", "a member's own files say which nodes need a fence", *TWO_HOLDERS)
+def _release_charter() -> Patches:
+    """As in the model, the last node's files name no host and no fence device."""
+    fenced_for = decision.fenced_for
+
+    def by_own_files(facts: Facts, nodeid: int) -> Use:
+        return Use.NONE if facts.nodeid == max(facts.memory.charters.nodes) else fenced_for(facts, nodeid)
+
+    return [(decision, "fenced_for", by_own_files)]
+
+
+@mutation("ledger-lease-term", "a restarted node trusts a disk that has missed a commit", *TWO_HOLDERS)
+def _lease_term() -> Patches:
+    start = Ledger.start
+
+    def start_trusting(self: Ledger) -> None:
+        self.facts.are_charters_current = True
+        start(self)
+
+    return [(Ledger, "start", start_trusting)]
+
+
 @mutation("ledger-never-commits", "a term keeps all its charters for ever", "ledger progress")
 def _never_commits() -> Patches:
-    return [(changes, "is_stored", lambda facts: False)]
+    return [(changes, "is_stored", lambda facts, decision, wanted: False)]

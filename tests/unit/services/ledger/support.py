@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from aisexec.services.ledger.charter import Charter, Charters, Use, Voters
+from aisexec.services.ledger.charter import Charter, Charters, FenceScope, Use, Voters
 from aisexec.services.ledger.facts import (
     BeginTerm,
     Change,
@@ -60,7 +60,10 @@ def empty(charter: Charter) -> Memory:
 
 def after_hellos(memories: dict[int, Memory], corosync=(), **more) -> Facts:
     """Return the facts of a quorate ring that has yet to begin a term."""
-    statuses = {nodeid: Status(one.charters.each[0]) for nodeid, one in memories.items()}
+    statuses = {
+        nodeid: Status(one.charters.each[0], is_intact=not one.charters.is_doubted)
+        for nodeid, one in memories.items()
+    }
     ring = Ring(8, frozenset({*memories, *corosync}), statuses, memories, is_synchronised=True)
     return Facts(1, memories[1], ring, is_quorate=True, **more)
 
@@ -73,8 +76,14 @@ def in_term(memory: Memory, members, wish: Charter | None = None, **more) -> Fac
     return Facts(1, memory, ring, is_quorate=True, **more)
 
 
-CHANGING = Charters(both(replace(THREE, unleased=(2,)), replace(TWO_NODE, takeover=Use.LOCKS)).each, True)
-_STATUS = Status(THREE, 3, True, StopTimes(1000, 7, 5000), True, 1, (0, 1))
+CHANGING = Charters(
+    both(
+        replace(THREE, unleased=(2,), scope=FenceScope(True, (1,), (2,)), removed=(4,)),
+        replace(TWO_NODE, takeover=Use.LOCKS),
+    ).each,
+    True,
+)
+_STATUS = Status(THREE, 3, True, StopTimes(1000, 7, 5000), True, 1, (0, 1), True, (4,))
 _WAITS = absent(3, -1.5).with_proof(Use.LOCKS), absent(4, 2.5, needs_proof=Use.ALL, is_cut_off=True)
 _MEMORY = witness(THREE, *_WAITS, charters=CHANGING, escorts=(5,), kept_device_vote=True)
 

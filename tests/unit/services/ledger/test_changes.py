@@ -5,8 +5,8 @@ from math import inf
 
 import pytest
 
-from aisexec.services.ledger.changes import CHARTERS_MAX, next_change, obeyed_at
-from aisexec.services.ledger.charter import Charters, Use
+from aisexec.services.ledger.changes import CHARTERS_MAX, combined, next_change, obeyed_at
+from aisexec.services.ledger.charter import Charters, FenceScope, Use
 from aisexec.services.ledger.decision import decide
 from aisexec.services.ledger.facts import Services, Status
 from tests.unit.services.ledger.support import (
@@ -17,6 +17,7 @@ from tests.unit.services.ledger.support import (
     absent,
     both,
     in_term,
+    voters,
     witness,
 )
 
@@ -55,12 +56,38 @@ def test_full_set_takes_no_other_charter():
     assert change(in_term(witness(THREE, charters=full), {1, 2, 3}, THREE)) is None
 
 
-@pytest.mark.parametrize("lacking", [{"stored": 0}, {"stored": 2}, {"obeys": (0,)}])
-def test_commit_waits_for_the_disk_and_the_guard_of_every_member(lacking):
+def test_commit_waits_until_every_member_obeys():
     facts = added(THREE, SLOW, {1, 2, 3})
-    assert change(facts) == both(SLOW)
-    facts.ring.statuses[3] = facts.ring.statuses[3]._replace(**lacking)
+    facts.ring.statuses[3] = facts.ring.statuses[3]._replace(obeys=(0,))
     assert change(facts) is None
+
+
+@pytest.mark.parametrize("stored", [0, 2])
+@pytest.mark.parametrize(
+    ("behind", "has_previous_release", "result"),
+    [([3], False, both(SLOW)), ([2, 3], False, None), ([3], True, None)],
+)
+def test_commit_waits_for_disks_that_cover(stored, behind, has_previous_release, result):
+    facts = added(THREE, SLOW, {1, 2, 3})
+    facts.ring.has_previous_release = has_previous_release
+    for nodeid in behind:
+        facts.ring.statuses[nodeid] = facts.ring.statuses[nodeid]._replace(stored=stored)
+    assert change(facts) == result
+
+
+def test_fence_exempts_a_node_only_if_all_members_files_do():
+    server = replace(THREE, requires_fence=True, scope=FenceScope(True, hosts=(1, 2), fenceable=(1,)))
+    voter = replace(THREE, scope=FenceScope(True, fenceable=(2,)))
+    charter = combined([server, voter], THREE.voters)
+    assert [charter.fenced_for(nodeid) for nodeid in (1, 2, 3)] == [*[Use.LOCKS | Use.SERVICES] * 2, Use.NONE]
+
+
+def test_ring_with_the_previous_release_gets_a_charter_that_it_can_read():
+    two = replace(THREE, voters=voters(2), requires_fence=True, scope=FenceScope(True, hosts=(1,)))
+    facts = in_term(witness(THREE, absent(3).with_proof(Use.ALL)), {1, 2}, two)
+    assert change(facts) == both(THREE, replace(two, removed=(3,)))
+    facts.ring.has_previous_release = True
+    assert change(facts) == both(THREE, replace(two, scope=FenceScope()))
 
 
 @pytest.mark.parametrize(("released", "result"), [(Use.ALL, both(SLOW)), (Use.LOCKS | Use.SERVICES, None)])
@@ -76,6 +103,7 @@ def test_vote_of_the_device_commits_nothing():
 def test_node_that_is_proven_off_counts_as_a_disk_only_if_it_is_removed():
     alone = replace(TWO_NODE, voters=replace(TWO_NODE.voters, votes=((1, 1),)))
     off = absent(2).with_proof(Use.ALL)
+    alone = replace(alone, removed=(2,))
     assert change(added(TWO_NODE, alone, {1}, off)) == both(alone)
     assert change(added(TWO_NODE, replace(TWO_NODE, lease_ms=9000), {1}, off)) is None
 

@@ -1,10 +1,13 @@
 """The ledger's messages and its file."""
 
+import json
+from dataclasses import replace
+
 import pytest
 
 from aisexec.services.base.service import AnomalyError
 from aisexec.services.ledger import codec
-from aisexec.services.ledger.charter import Charters, Use
+from aisexec.services.ledger.charter import Charters, FenceScope, Use
 from aisexec.services.ledger.facts import BeginTerm, Change, ConfirmOff, Status
 from tests.unit.services.ledger.support import (
     CHANGING,
@@ -14,6 +17,7 @@ from tests.unit.services.ledger.support import (
     TERM,
     THREE,
     absent,
+    both,
     witness,
 )
 
@@ -64,8 +68,9 @@ def test_unknown_type_or_body_is_an_anomaly(rest):
 
 
 def test_file_of_format_2_opens_and_is_written_unchanged():
-    assert codec.decode_file(FORMAT_2, 1) == (CHANGING, {2: 5000}, ())
-    assert codec.encode_file(CHANGING, {2: 5000}) == FORMAT_2
+    charters = CHANGING.for_previous_release()
+    assert codec.decode_file(FORMAT_2, 1) == (charters, {2: 5000}, ())
+    assert codec.encode_file(charters, {2: 5000}) == FORMAT_2
 
 
 @pytest.mark.parametrize(
@@ -83,8 +88,26 @@ def test_file_of_format_1_keeps_the_longer_of_stop_time_and_watchdog():
 
 
 def test_file_of_a_later_format_is_refused_with_the_reason():
-    with pytest.raises(ValueError, match=r"^it has format 3, and this release reads formats 1 and 2"):
-        codec.decode_file(FORMAT_2.replace(b'"format": 2', b'"format": 3'), 1)
+    with pytest.raises(ValueError, match=r"^it has format 4, and this release reads formats 1 to 3"):
+        codec.decode_file(FORMAT_2.replace(b'"format": 2', b'"format": 4'), 1)
+
+
+@pytest.mark.parametrize(
+    ("more", "version"), [({}, 2), ({"removed": (4,)}, 3), ({"scope": FenceScope(True, (1, 2), (1,))}, 3)]
+)
+def test_file_has_the_oldest_format_that_holds_its_charters(more, version):
+    charters = both(replace(THREE, **more))
+    content = codec.encode_file(charters, {})
+    assert (json.loads(content)["format"], codec.decode_file(content, 1)[0]) == (version, charters)
+
+
+@pytest.mark.parametrize(
+    ("more", "fields"), [({}, 7), ({"is_intact": True}, 9), ({"maintenance_ended": (3,)}, 9)]
+)
+def test_status_has_the_seven_fields_of_the_previous_release_unless_it_needs_more(more, fields):
+    data = codec.encode(8, Status(THREE, **more))
+    assert len(json.loads(data[codec.MESSAGE_SIZE :])) == fields
+    assert codec.decode(data) == (8, Status(THREE, **more))
 
 
 @pytest.mark.parametrize("content", [LEASED, FORMAT_2], ids=["1", "2"])

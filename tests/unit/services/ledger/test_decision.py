@@ -5,9 +5,9 @@ from math import inf
 
 import pytest
 
-from aisexec.services.ledger.charter import Use
+from aisexec.services.ledger.charter import FenceScope, Use
 from aisexec.services.ledger.decision import Claim, decide
-from aisexec.services.ledger.facts import UNLISTED, Services, Status, StopTimes
+from aisexec.services.ledger.facts import UNLISTED, Status, StopTimes
 from tests.unit.services.ledger.support import THREE, TWO_NODE, absent, both, in_term, voters, witness
 
 LATE = 1e6
@@ -63,8 +63,10 @@ def test_only_proof_releases_what_a_node_holds_without_a_lease():
     ids=["fence", "no device", "only votes", "watchdog", "storage fence"],
 )
 def test_required_fence_and_its_exemptions(wait, hosts, fenceable, clear):
-    charter, services = replace(THREE, requires_fence=True), Services(hosts=frozenset(hosts))
-    assert decide(without_third(wait, charter, services=services, fenceable=fenceable), LATE).clear == clear
+    strict = replace(THREE, requires_fence=True, scope=FenceScope(True, tuple(hosts), tuple(fenceable)))
+    lax = replace(THREE, scope=FenceScope(True))
+    for charter, wish in ((strict, strict), (strict, lax), (lax, strict)):
+        assert decide(in_term(witness(charter, wait), {1, 2}, wish), LATE).clear == clear
 
 
 def test_two_node_takeover_frees_its_use_but_makes_no_term_sole():

@@ -140,3 +140,18 @@ def test_broken_ring_awaits_every_other_member_except_for_what_it_has_given_up()
 def test_watchdog_counts_only_for_a_node_that_has_left_a_settled_majority(memory, times):
     facts = in_term(memory, {1, 2}, times={2: StopTimes(1000, 7, 5000)})
     assert terms.wait_for_member(facts, 2, NOW).times == times
+
+
+def test_intact_disks_that_cover_need_no_proof():
+    memories = {1: restarted(FIVE), 2: restarted(FIVE), 3: empty(FIVE)}
+    assert terms.begin_term(after_hellos(memories), TERM, 0.0).memory.charters.is_doubted
+    assert not terms.begin_term(
+        after_hellos(memories | {4: restarted(FIVE)}), TERM, 0.0
+    ).memory.charters.is_doubted
+
+
+@pytest.mark.parametrize(("joining", "previous"), [(restarted(FIVE), NO_TERM), (empty(FIVE), TERM)])
+def test_doubted_term_is_not_continued_with_an_intact_disk_that_has_missed_it(joining, previous):
+    doubted = witness(FIVE, charters=empty(FIVE).charters)
+    facts = after_hellos({1: doubted, 2: doubted, 3: doubted, 4: joining})
+    assert terms.begin_term(facts, TermId(8, 2), 0.0).previous == previous

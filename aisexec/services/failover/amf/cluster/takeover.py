@@ -75,7 +75,7 @@ class Takeover:
         table = self._status.table
         if self._awaits_outdated and self.stop_times.is_read and self._runs_only_configured:
             self._read_own_stop_times()
-        hosts = frozenset(table.nodes.keys() | self.lost)
+        hosts = frozenset(table.nodes.keys() | self.lost | table.leftovers)
         # Outside a term no proof counts, and the next term must not fence a node for which it has one.
         suspected = self.disks.suspected() if self.ledger.decision.term else ()
         services = facts.Services(
@@ -89,6 +89,7 @@ class Takeover:
             may_run_unleased,
             self.has_failed_stop,
             frozenset(nodeid for nodeid, _ in suspected),
+            frozenset(nodeid for nodeid in table.unleased if not table.is_in_maintenance(nodeid)),
         )
         self.ledger.set_services(services)
 
