@@ -238,9 +238,8 @@ def _serve(
     conflicts.close()
     programs.close()
     journal.close()
-    ring_id_file.file.close()
-    expected_votes_file.file.close()
-    files.close()
+    for writer in machine.writers:
+        writer.close()
     if driver.exit_code:
         blackbox.dump()
     else:

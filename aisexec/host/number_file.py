@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import stat
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
@@ -32,8 +33,12 @@ class NumberFile:
         self._path = path
         name = quote(os.fsencode(path.strip("/")), safe="")[-QUOTED_PATH_MAX:]
         self._copy = f"{shared_memory.SHM_DIRECTORY}/aisexec-unwritten-{name}"
-        self.writer = BackgroundWriter(lambda name, content: write(content))
-        self._has_stored = False
+        self._write = write
+        self.writer = BackgroundWriter(self._write_in_thread)
+        self._pending: bytes | None = None
+        """The newest content, until the file has it. Only that long is the copy needed."""
+        self._lock = threading.Lock()
+        """Guards `_pending` and the copy. It is never held while the disk is used."""
 
     def unwritten(self, size: int) -> bytes:
         """Return the `size` bytes that an earlier daemon could not write to the file, or zeros."""
@@ -46,17 +51,14 @@ class NumberFile:
 
     def store(self, content: bytes) -> str | None:
         """Write the number. Return a message for the log if it would not yet survive a crash."""
-        self._has_stored = True
+        with self._lock:
+            self._pending = content
         self.writer.store(self._path, content)
-        if self.writer.is_written(self._path, WRITE_WAIT):
-            self.forget_copy()
-            return None
-        new = f"{self._copy}.new"
+        self.writer.is_written(self._path, WRITE_WAIT)
         try:
-            shared_memory.remove(new)
-            with open(shared_memory.create(new, len(content)), "wb") as copy:
-                copy.write(content)
-            os.replace(new, self._copy)
+            with self._lock:
+                if self._pending is not None:
+                    self._make_copy(content)
         except OSError as error:
             return (
                 f"Cannot keep a copy of {self._path} in {shared_memory.SHM_DIRECTORY} until its disk has"
@@ -64,13 +66,21 @@ class NumberFile:
             )
         return None
 
+    def _write_in_thread(self, name: str, content: bytes) -> None:
+        self._write(content)
+        with self._lock:
+            if self._pending is content:
+                self._pending = None
+                self.forget_copy()
+
+    def _make_copy(self, content: bytes) -> None:
+        new = f"{self._copy}.new"
+        shared_memory.remove(new)
+        with open(shared_memory.create(new, len(content)), "wb") as copy:
+            copy.write(content)
+        os.replace(new, self._copy)
+
     def forget_copy(self) -> None:
         """Remove the copy from shared memory."""
         with suppress(OSError):  # it belongs to another user, and is never read
             shared_memory.remove(self._copy)
-
-    def close(self) -> None:
-        """Wait for a pending write. The copy remains only if the file still lacks the number."""
-        self.writer.close()
-        if self._has_stored and self.writer.is_written(self._path):
-            self.forget_copy()

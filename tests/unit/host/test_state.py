@@ -126,7 +126,7 @@ def test_number_that_the_disk_refuses_survives_a_restart(make, tmp_path, monkeyp
         assert file.store(21) is None
     assert file.file.writer.writes().error == "full (28)"
     assert (stored_number(file), make(str(tmp_path)).load()) == (17, 21)
-    file.file.close()
+    file.file.writer.close()
     assert (stored_number(file), list(shared_memory.iterdir())) == (21, [])
 
 
@@ -144,7 +144,7 @@ def test_number_survives_a_crash_while_the_disk_hangs(make, tmp_path, monkeypatc
         assert make(str(tmp_path)).load() == 17, "the copy of another user counts"
     finally:
         repaired.set()
-    file.file.close()
+    assert file.file.writer.is_written(file.path, 20)
     assert (stored_number(file), list(shared_memory.iterdir())) == (25, [])
 
 
