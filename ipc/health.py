@@ -8,18 +8,21 @@ next steps are data (aisexec_ipc.steps).
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Any, Final, Self
 
 from aisexec_ipc.state_keys import describe_wait
 from aisexec_ipc.steps import NAMED_MAX as NAMED_MAX
-from aisexec_ipc.steps import NO_ADVICE, Advice
+from aisexec_ipc.steps import NO_ADVICE, Act, Advice, act
 from aisexec_ipc.steps import abbreviate as abbreviate
 
 READ_ATTEMPTS_MAX: Final = 5
 """How often a client starts to read the pages before it gives up on a cluster that keeps changing."""
+
+LOCKS_WAIT: Final = "locks wait"
+"""The summary of a `Problem` that keeps free locks from being granted."""
 
 NO_SERVICES: Final = 0xFFFFFFFF
 """The `skip` value of a request that wants no services."""
@@ -158,7 +161,7 @@ class NodeHealth(_Advised):
     has_fault: bool = False
     """True if the node is a member, but has failed or uses other definitions."""
     lacks_fence: bool = False
-    """True if the member would have to be fenced if it were lost, and its devices fail their test."""
+    """True if a takeover can depend on fencing this node, and its devices fail their test."""
 
     @property
     def is_member(self) -> bool:
@@ -240,6 +243,11 @@ class ClusterHealth(_Record):
         parts = [*self._named(Health.FAILED, Health.UNKNOWN, Health.DEGRADED), *self._other_problems()]
         return "; ".join(parts or ["healthy", *self._named(Health.STOPPED)])
 
+    @property
+    def lock_problems(self) -> tuple[Problem, ...]:
+        """The problems that keep a free lock from being granted."""
+        return tuple(one for one in self.problems if one.summary == LOCKS_WAIT or not self.quorate)
+
     def _named(self, *states: Health) -> list[str]:
         names = {state: [one.name for one in self.services if one.state is state] for state in states}
         return [f"{abbreviate(found)}: {state}" for state, found in names.items() if found]
@@ -249,7 +257,7 @@ class ClusterHealth(_Record):
         for node in self.nodes:
             if node.has_fault or not node.is_member:
                 groups.setdefault("faulty" if node.has_fault else node.state, []).append(node.name)
-            elif node.lacks_fence:
+            if node.lacks_fence:
                 groups.setdefault("cannot be fenced", []).append(node.name)
         problems = [f"{abbreviate(names)}: {word}" for word, names in groups.items()]
         is_impaired = self.durable.state in (Health.DEGRADED, Health.FAILED)
@@ -295,24 +303,31 @@ def read_pages(request: Callable[[int], bytes], *, services: bool = True) -> Clu
 
 
 def durable_health(
-    awaited: str, disk_error: str, *, quorate: bool, is_open: bool = True, lost: str = ""
+    awaited: str,
+    disk_error: str,
+    *,
+    quorate: bool,
+    is_open: bool = True,
+    lost: str = "",
+    others: Sequence[str] = (),
+    describe: Callable[[str, str], tuple[str, Advice]] = describe_wait,
 ) -> DurableHealth:
     """Judge durable state by the values of AWAITED_KEY and DISK_KEY, which release 1.3.4 publishes, too.
 
-    `is_open` is False if the daemon knows of any other reason why it accepts no changes. For `lost`, see
-    `describe_wait`.
+    `is_open` is False if the daemon knows of any other reason why it accepts no changes. `others` are
+    the other members. For `lost` and `describe`, see `describe_wait`.
     """
     disk = f" Cannot write the journal on this node: {disk_error}" if disk_error else ""
     if not quorate:
         reason = "Durable state is unavailable on this node (no quorum): reads and writes block."
-        return DurableHealth(Health.FAILED, reason + disk, "Start or reconnect the absent nodes.")
+        return DurableHealth(Health.FAILED, reason + disk, advice=Advice.of(act(Act.BRING_BACK)))
     if awaited or lost:
-        reason, step = describe_wait(awaited, lost)
-        return DurableHealth(Health.FAILED, reason + disk, step, may_lose_data=True)
+        reason, advice = describe(awaited, lost)
+        return DurableHealth(Health.FAILED, reason + disk, advice=advice)
     if disk:
-        step = "Free space in the state directory, or repair its disk."
-        return DurableHealth(Health.DEGRADED if is_open else Health.FAILED, disk.lstrip(), step)
+        state = Health.DEGRADED if is_open else Health.FAILED
+        return DurableHealth(state, disk.lstrip(), advice=Advice.of(act(Act.REPAIR_DISK)))
     if not is_open:
         reason = "Durable state is unavailable: too few members can store it."
-        return DurableHealth(Health.FAILED, reason, "Check the disks and the logs of the other nodes.")
+        return DurableHealth(Health.FAILED, reason, advice=Advice.of(act(Act.REPAIR_DISK, *others)))
     return DurableHealth(Health.HEALTHY, "Durable state is available.")

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
+
+from aisexec_ipc.steps import Act, Advice, Condition, Fact, act, aisctl, bring_back
 
 AWAITED_KEY: Final = "runtime.aisexec.durable_waits_for"
 """The absent nodes that may have newer state, or OTHERS if their ids are unknown.
@@ -34,8 +37,13 @@ def format_given_up(awaited: str, lost: str) -> str:
     return f"the lost state of {format_nodes(lost)}" if awaited == lost else format_nodes(awaited)
 
 
-def describe_wait(absent: str, lost: str = "") -> tuple[str, str]:
-    """Return why durable state waits, and what to do. Both arguments have the format of AWAITED_KEY.
+def describe_wait(
+    absent: str,
+    lost: str = "",
+    name_of: Callable[[int], str] = str,
+    is_removed: Callable[[int], bool] = lambda nodeid: False,
+) -> tuple[str, Advice]:
+    """Return why durable state waits, and what to do. `absent` and `lost` have the format of AWAITED_KEY.
 
     `absent` are the nodes whose return may end the wait. `lost` are members that no longer have their state.
     """
@@ -45,10 +53,16 @@ def describe_wait(absent: str, lost: str = "") -> tuple[str, str]:
     if lost:
         have = "have lost their" if " " in lost else "has lost its"
         reasons.append(f"{format_nodes(lost).capitalize()} {have} durable state, which may have been newer.")
-    if absent:
-        return " ".join(reasons), "If that data is permanently lost, run: aisctl state go-on"
-    reason = f"Durable state is unavailable. {reasons[0]} Waiting cannot help."
-    return reason, "To continue with the remaining state, run: aisctl state go-on"
+    ids = [int(one) for one in absent.split() if one.isdecimal()]
+    if not absent:
+        given = Condition(Fact.DATA_LOST, tuple(name_of(int(one)) for one in lost.split()))
+        reason = f"Durable state is unavailable. {reasons[0]} Waiting cannot help."
+        return reason, Advice.of(aisctl("state", "go-on", given=given, risky=True))
+    returns = bring_back(*(name_of(one) for one in ids if not is_removed(one)))
+    given = Condition(Fact.DATA_LOST, tuple(map(name_of, ids)))
+    go_on = Advice.of(aisctl("state", "go-on", given=given, risky=True))
+    return " ".join(reasons), (returns if ids else Advice.of(act(Act.BRING_BACK))) | go_on
+
 
 STORE_PAUSE_KEY: Final = "runtime.aisexec.store_pause"
 """The longest pause of the key-value store after the loss of another node, in ms.  0 means unknown."""

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 NAMED_MAX: Final = 3
 """The most services or nodes that one sentence names."""
@@ -27,6 +27,8 @@ class Act(StrEnum):
 
     RUN = "run"
     """Run `argv` on one of `nodes`. Without `nodes`, run it on the node that has given the advice."""
+    LOOK = "look"
+    """Like RUN, but the command only shows more about the problem."""
     START = "start"
     """Start `nodes`, which are known to be off, or their daemons."""
     BRING_BACK = "bring_back"
@@ -88,7 +90,7 @@ class Step:
     """A phrase such as "to start it", which only introduces the step in its text."""
 
     def __post_init__(self) -> None:
-        assert bool(self.argv) == (self.act is Act.RUN)
+        assert bool(self.argv) == (self.act in (Act.RUN, Act.LOOK))
 
     def as_json(self) -> dict[str, Any]:
         """Return the step as plain JSON values."""
@@ -174,6 +176,18 @@ class Advice:
 
 
 NO_ADVICE: Final = Advice()
+WAIT: Final = Advice.of(Step(Act.WAIT))
+
+
+class Obstacle(NamedTuple):
+    """Something that the cluster waits for, and how an operator can end the wait."""
+
+    what: str
+    """A phrase to follow "waiting for"."""
+    advice: Advice = WAIT
+
+    def __str__(self) -> str:
+        return self.what if self.advice == WAIT else f"{self.what}; {self.advice.clause}"
 
 
 # Steps that several parts of the daemon advise.
@@ -195,17 +209,32 @@ def aisctl(
     return Step(Act.RUN, tuple(on), ("aisctl", *words), "", (given,) if given else (), risky, purpose)
 
 
-def confirm_off(*names: str) -> Advice:
+def look(*words: str, on: Iterable[str] = ()) -> Advice:
+    """Return the advice to run aisctl with these arguments, in order to learn more."""
+    return Advice.of(Step(Act.LOOK, tuple(on), ("aisctl", *words)))
+
+
+def confirm_off(*names: str, on: Sequence[str] = ()) -> Advice:
     """Return the advice to confirm that absent nodes are off."""
-    steps = (
-        aisctl("node", "confirm-off", one, given=Condition(Fact.OFF, (one,)), risky=True) for one in names
+    conditions = (Condition(Fact.OFF, (name,)) for name in names)
+    return Advice.of(
+        *(aisctl("node", "confirm-off", *one.nodes, on=on, given=one, risky=True) for one in conditions)
     )
-    return Advice.of(*steps)
+
+
+def power_off(*names: str, on: Sequence[str] = ()) -> Advice:
+    """Return the advice to power nodes off, and then to confirm that."""
+    return Advice.of(act(Act.POWER_OFF, *names), *confirm_off(*names, on=on).steps)
 
 
 def bring_back(*names: str) -> Advice:
-    """Return the advice to start or reconnect absent nodes."""
-    return Advice.of(act(Act.BRING_BACK, *names))
+    """Return the advice to start or reconnect absent nodes. It is empty if there are none."""
+    return Advice.of(act(Act.BRING_BACK, *names)) if names else NO_ADVICE
+
+
+def configure(how: str, purpose: str = "") -> Advice:
+    """Return the advice to change the configuration. `how` is a clause that begins with a verb."""
+    return Advice.of(act(Act.CONFIGURE, subject=how, purpose=purpose))
 
 
 def repair_fence(name: str) -> Advice:
@@ -272,7 +301,7 @@ def _risk(steps: Sequence[Step]) -> str:
 
 
 def _ends_with_command(steps: Sequence[Step]) -> bool:
-    return steps[-1].act is Act.RUN
+    return bool(steps[-1].argv)
 
 
 def _sequence(steps: Sequence[Step]) -> str:
@@ -284,12 +313,13 @@ def _sequence(steps: Sequence[Step]) -> str:
     text = f"{steps[0].purpose}, " if steps[0].purpose else ""
     text += "".join(_FACTS[fact].format_map(_words(nodes)) for fact, nodes in conditions.items())
     for previous, step in zip((None, *steps), steps, strict=False):
-        words, follows_command = _words(step.nodes), previous is not None and previous.act is Act.RUN
-        if step.act is not Act.RUN:
+        words, follows_command = _words(step.nodes), previous is not None and bool(previous.argv)
+        if not step.argv:
             text += "" if previous is None else "; then " if follows_command else ", and "
             text += _ACTS[step.act].format(**words, subject=step.subject or _SUBJECTS.get(step.act, ""))
         elif follows_command:
             text += f"; {shlex.join(step.argv)}" + (f" ({words['on'].lstrip()})" if step.nodes else "")
         else:
-            text += f"{'' if previous is None else ', and '}run{words['on']}: {shlex.join(step.argv)}"
+            verb = "see" if step.act is Act.LOOK else "run"
+            text += f"{'' if previous is None else ', and '}{verb}{words['on']}: {shlex.join(step.argv)}"
     return text + _risk(steps)

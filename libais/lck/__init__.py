@@ -33,6 +33,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
 from aisexec_ipc import deadline
+from aisexec_ipc.addresses import using_directory
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.lck import (
@@ -135,7 +136,7 @@ def _owner(waiter: Waiter) -> int:
 
 
 class LockedError(TimedOutError):
-    """Another owner holds the lock, and it did not become free within the timeout."""
+    """The lock did not become free within the timeout. Another owner holds it, or an absent node may."""
 
     advice = "`aisctl lock list` shows the holder"
 
@@ -372,6 +373,8 @@ class Handle(WaitingHandle[Lost]):
         except BaseException as error:
             if is_queued or not isinstance(error, CsException):
                 self._unlock(lock.id)  # the daemon has not refused the request, and may still grant it
+            if type(error) is TryAgainError and self.retry_for and (advice := self._obstacles()):
+                raise TryAgainError(error.what, advice=advice) from None
             raise
         finally:
             if status != LckStatus.GRANTED:
@@ -438,8 +441,14 @@ class Handle(WaitingHandle[Lost]):
         self._idle.put(lock.name, lock._resource)
 
     def _timed_out(self, name: bytes, timeout: float | None) -> LockedError:
-        advice = NoQuorumError.advice if self._lacks_quorum() else None
+        advice = NoQuorumError.advice if self._lacks_quorum() else self._obstacles() or None
         return LockedError(f"{_LOCK}: {name!r} did not become free within {timeout} s", advice=advice)
+
+    def _obstacles(self) -> str:
+        from libais.lck._obstacles import describe_obstacles  # imported late: few programs get here
+
+        with using_directory(self._directory):
+            return describe_obstacles(self._waiter)
 
     def _open(self, name: bytes) -> int:
         """Return the number of an idle open resource for `name`, opening one if necessary."""

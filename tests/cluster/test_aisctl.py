@@ -95,3 +95,22 @@ def test_an_operators_day(tmp_path: Path) -> None:
             files = {Path(one.name).name: file.read() for one in tar if (file := tar.extractfile(one))}
         assert b"PASSWORD=***" in files["amf.conf"]
         assert not [name for name, data in files.items() if b"Zq-secret" in data]
+
+
+def test_lock_that_waits_for_an_absent_node_names_it_and_the_advised_command_ends_the_wait(
+    tmp_path: Path,
+) -> None:
+    need("aa")
+    with Cluster("aa", tmp_path, Settings(quorum={"two_node": 1})) as cluster:
+        first, second = cluster[1], cluster[2]
+        cluster.start()
+        aisctl(first, "lock run --timeout 30 job -- true")
+        second.kill()
+        (problem,) = wait_until(lambda: ask(first, "lock list")["problems"], TIMEOUT, first.log.text)
+        assert problem["reason"] == "No free lock is granted: waiting for node2 to rejoin."
+        for option, status in (("--timeout 0.5", 75), ("--no-wait", 1)):
+            error = ask(first, f"lock run {option} job -- true", status)["error"]
+            assert error.endswith(f"{problem['reason']} {problem['next_step']}")
+        (step,) = problem["advice"]["alternatives"][-1]
+        aisctl(first, " ".join([*step["argv"][1:], "--yes"]))
+        aisctl(first, "lock run --timeout 30 job -- true")

@@ -67,7 +67,11 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     wait_until(lambda: text in partner.log.text(partner.started_at), TIMEOUT, "durable state is waiting")
     with connect(partner, retry_for=0) as handle, pytest.raises(TryAgainError):
         handle.mapping(NAME)
-    assert state(partner) == (1, f"{text}.\nIf that data is permanently lost, run: aisctl state go-on\n")
+    advice = (
+        "Bring node 1 back into the cluster, or if the data on node 1 is permanently lost,"
+        " run: aisctl state go-on"
+    )
+    assert state(partner) == (1, f"{text}.\n{advice}\n")
     alone.start()
     assert check({"total": writer.acknowledged}, partner)
     assert state(partner) == (0, "Durable state is available.\n")

@@ -39,7 +39,7 @@ class Advice(NamedTuple):
 
 
 def strings_of(source: str) -> Iterator[tuple[int, str]]:
-    """Yield the line and text of each string of a module, except for docstrings."""
+    """Yield the line and text of each string of a module, except docstrings, and of each next step."""
     left: list[ast.AST] = [ast.parse(source)]
     while left:
         match node := left.pop():
@@ -51,8 +51,17 @@ def strings_of(source: str) -> Iterator[tuple[int, str]]:
                 texts = (str(one.value) if isinstance(one, ast.Constant) else FIELD for one in parts)
                 yield node.lineno, "".join(texts)
                 left += [one for one in parts if not isinstance(one, ast.Constant)]
+            case ast.Call(ast.Name("aisctl" | "look"), [ast.Constant(str()), *_] as words):  # ipc/steps.py
+                yield node.lineno, f"`aisctl {_command_line(words)}`"
+                left += node.keywords
+            case ast.keyword("argv", ast.Tuple([ast.Constant(str()), *_] as words)):
+                yield node.lineno, f"`{_command_line(words)}`"
             case _:
                 left += ast.iter_child_nodes(node)
+
+
+def _command_line(words: list[ast.expr]) -> str:
+    return " ".join(str(one.value) if isinstance(one, ast.Constant) else FIELD for one in words)
 
 
 def product_strings() -> list[tuple[str, str]]:

@@ -84,7 +84,8 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     cluster.pass_time(1000)
     assert len([at for at in starts(cluster, begin) if at < begin + 2]) < 8
     assert len(starts(cluster, begin + 700)) <= 12
-    first, *places, verdict = cluster.why("web")
+    first, *places, verdict, step = cluster.why("web")
+    assert step.startswith("Next step: Remove the cause on alpha, and run: aisctl service clear web/alpha;")
     assert verdict.startswith("Health: failed. It is not running, and no node can run it")
     assert first == "web is not active on any node."
     assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; retry")

@@ -9,6 +9,7 @@ import pytest
 from aisexec.config.types.quorum import QuorumOptions
 from aisexec.icmap import text, u32
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.steps import confirm_off
 from aisexec_tools.sim.cluster.history import Ended
 from aisexec_tools.sim.cluster.run import run
 from aisexec_tools.sim.plans.plan import parse
@@ -265,7 +266,7 @@ def test_move_from_a_lost_node_is_refused_with_advice():
     cluster.partition([1], [2])
     cluster.pass_time(5)
     assert cluster.order(Operation.SI_SWAP, "web", at="beta") == (
-        "it may still run on the lost node alpha. If that is powered off, run: aisctl node confirm-off alpha"
+        f"it may still run on the lost node alpha. {confirm_off('alpha').text}"
     )
 
 

@@ -125,7 +125,7 @@ def test_leaders_start_where_their_follower_can_run():
     cluster = Failover(conf(db="", cache="", app="with = db cache;nodes = gamma beta")).start()
     assert cluster.runs("app", "beta")
     assert starts(cluster, "db") == starts(cluster, "cache") == ["beta"]
-    assert move(cluster, "db", "alpha").endswith("first run: aisctl service stop app")
+    assert move(cluster, "db", "alpha").endswith("anyway, run: aisctl service stop app")
     assert cluster.order(Operation.LOCK, "app/beta") == "OK"
     assert cluster.runs("app", "gamma")
 

@@ -17,6 +17,7 @@ from aisexec.services.failover.amf.names import find_entity
 from aisexec_guard.core.events import Tick
 from aisexec_guard.protocol import Lease
 from aisexec_ipc.layouts.amf import HaState, Operation
+from aisexec_ipc.steps import bring_back, confirm_off
 from aisexec_tools.sim.cluster.history import Notified
 from tests.harness.failover import NAMES, Failover
 
@@ -191,7 +192,7 @@ def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lo
     assert cluster.order(Operation.MAINTENANCE_OFF, where, at="beta") == "OK"
     cluster.pass_time(20)
     assert cluster.running("web") == ["alpha"]
-    hint = "Waiting for alpha to rejoin; if it is powered off, run: aisctl node confirm-off alpha."
+    hint = f"Waiting for alpha to rejoin. {(bring_back('alpha') | confirm_off('alpha')).text}"
     assert hint in cluster.why("web", "beta")
     if returns:
         cluster.node("alpha").start()

@@ -256,7 +256,7 @@ def test_why_names_the_standby_that_was_lost_together_with_the_device():
     database.cluster.arbiter.cut_off(1, database.cluster.now + SETTLING)
     database.switch("beta", seconds=3 * SETTLING)
     assert database.primaries == []
-    assert "To lose no data, bring beta back into service." in database.why(primary)
+    assert "To lose no data, bring beta back into the cluster." in database.why(primary)
     database.recover()
 
 
@@ -303,7 +303,7 @@ def test_only_the_explicit_command_promotes_a_stale_replica():
     why = database.why(other)
     assert f"{first} may have newer data" in why
     assert (
-        f"give up every write that {other} lacks: aisctl service promote db {other} --accept-data-loss" in why
+        f"is permanently lost, run: aisctl service promote db {other} --accept-data-loss" in why
     )
     assert "not a member" in cluster.order(Operation.PROMOTE_WITH_DATA_LOSS, "db", first, at=other)
     assert cluster.order(Operation.PROMOTE_WITH_DATA_LOSS, "db", other, at=other) == "OK"

@@ -137,7 +137,12 @@ def test_member_that_is_not_fenced_blocks_its_service_and_says_why(case):
     fail_to_stop(cluster)
     cluster.pass_time(12)
     assert (where(cluster, "db"), cluster.fence_devices.switched) == (["alpha"], [])
-    assert "power it off and run: aisctl node confirm-off alpha" in cluster.why("db", at="beta")[-1]
+    wait = cluster.why("db", at="beta")[-1]
+    assert "Remove the cause on alpha" in wait
+    # Without alpha there would be no quorum, so confirm-off would be refused.
+    assert ("power alpha off, and run: aisctl node confirm-off alpha" in wait) is (
+        case != "needed for quorum"
+    )
 
 
 @pytest.mark.parametrize(("breaker", "is_fenced"), [(TieBreaker.LOWEST, False), (TieBreaker.HIGHEST, True)])

@@ -100,7 +100,7 @@ def test_each_device_is_tested_by_the_node_that_would_use_it_and_again_after_a_r
     assert sorted(calls[3:]) == expected
     cluster.node("alpha").leave()
     cluster.pass_time(SOON)
-    assert sorted(calls[6:]) == [("beta", "gamma", "status"), ("gamma", "beta", "status")]
+    assert [one[:2] for one in sorted(calls[6:])] == [("beta", "alpha"), ("beta", "gamma"), ("gamma", "beta")]
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,11 @@ def test_node_that_has_never_joined_is_named_as_such_until_it_is_confirmed_off()
     assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.runs("web", "alpha")
     beta = node(cluster, "beta", "alpha")
-    assert (beta.state, beta.reason) == (NodeState.OFF, "An operator has confirmed that it is off.")
+    assert beta.state is NodeState.OFF
+    assert beta.reason == (
+        "An operator has confirmed that it is off. If the other nodes lose quorum or restart, services wait"
+        " until it returns or is confirmed off."
+    )
 
 
 @pytest.mark.tier("test")

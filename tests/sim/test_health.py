@@ -134,7 +134,7 @@ def test_service_that_runs_twice_is_a_failure(status):
     cluster.pass_time(5)
     vm = service(cluster, "gamma")
     assert vm.reason.startswith("It may be running twice, on alpha, beta")
-    assert vm.next_step == "Stop it by hand on beta."
+    assert vm.next_step == "Stop vm by hand on beta."
     assert status(cluster)[0] == 2
 
 

@@ -97,7 +97,7 @@ def test_maintenance_survives_a_restart_of_all_other_nodes():
         cluster.node(name).start()
     cluster.pass_time(30)
     assert cluster.running("web") == ["alpha"]
-    assert "alpha to rejoin; if it is powered off" in cluster.why("web", at="beta")[-1]
+    assert "alpha to rejoin. Bring alpha back" in cluster.why("web", at="beta")[-1]
 
 
 def test_damaged_ledger_file_is_replaced_from_the_other_nodes():

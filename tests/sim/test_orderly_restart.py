@@ -142,7 +142,7 @@ def test_survivor_without_a_handover_needs_the_operator(restart):
     cluster = survivor()
     assert not interruptions(cluster, lambda: restart(cluster.node("alpha")), HANDOVER_TIMEOUT + 6)
     assert not cluster.health().quorate
-    assert any(one.endswith("run: aisctl node confirm-off beta") for one in cluster.health().warnings)
+    assert "run: aisctl node confirm-off beta" in cluster.health().problems[0].next_step
     assert cluster.order(Operation.GONE, "beta") == "OK"
     assert cluster.wait(lambda: ledger(cluster).decision.is_sole, 5.0)
 
@@ -163,7 +163,7 @@ def test_alert_asks_for_confirm_off_after_a_crash():
     assert cluster.wait(lambda: sent(cluster, "a"), TRANSITION_TIME + 10)
     assert sent(cluster, "a") == [("alpha", "quorum_lost", "alpha")]
     ((event, _),) = cluster.node("alpha").executive.services[Alerts.id].history.pending.values()
-    assert event.text.endswith("run: aisctl node confirm-off beta")
+    assert "run: aisctl node confirm-off beta" in event.text
 
 
 @pytest.mark.parametrize("how", ["upgrade", "kill"])

@@ -69,8 +69,10 @@ def test_half_with_a_restarted_node_waits_until_the_expected_votes_are_lowered(r
     assert executive.quorate
     assert not cluster.node(restarted).executive.quorate
     assert cluster.running("web") == []
-    assert cluster.why("web", at=restarted)[-1] == "Waiting for quorum."
+    wait = cluster.why("web", at=restarted)[-1]
+    assert wait.startswith("Waiting for quorum.")
+    assert "run: corosync-quorumtool -e 2 " in wait
     if restarted == "alpha":  # it is the coordinator
-        assert cluster.why("web", at=other)[-1] == "Waiting for quorum on alpha."
+        assert cluster.why("web", at=other)[-1].startswith("Waiting for quorum on alpha. Bring gamma, delta")
     executive.services[VoteQuorum.id].send_expected_votes(2)
     assert cluster.wait(lambda: cluster.running("web"), 30)

@@ -276,7 +276,7 @@ def test_storage_fence_releases_nothing_of_a_node_without_a_lease():
     assert not cluster.wait(lambda: "beta" in cluster.running("web"), 30)
     assert (cluster.fence_devices.registered, cluster.running("web")) == ({2}, ["alpha"])
     assert not any(ledger(cluster, "beta").decision.is_released(1, use) for use in Use)
-    assert "its fence has cut no power; if it is powered off" in cluster.why("web", at="beta")[-1]
+    assert "its fence has cut no power. Bring" in cluster.why("web", at="beta")[-1]
     cluster.node("alpha").power_off()
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta")

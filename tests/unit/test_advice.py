@@ -247,6 +247,8 @@ def test_keys_that_are_advised_for_those_of_other_systems_exist(key: str) -> Non
         'f"Run `aisctl node confirm {name}`."',
         'f"It is stale. Run: aisctl service promote {name} --accept-data-loss"',
         '"Run aisctl status --all on another node."',
+        'aisctl("node", "confirm", name)',
+        'Step(Act.RUN, argv=("corosync-cfgtool", "-Z"))',
         '"see `corosync-cfgtool -Z`"',
         '"run `aisexec --check`"',
         "\"write 'secauth: maybe'\"",

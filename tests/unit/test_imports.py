@@ -19,6 +19,7 @@ BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
         "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "limits", "state_keys",
+        "steps",
         "steps", "votes",
     )
 }
@@ -44,6 +45,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.jobs",
         "aisexec_ipc.kv",
         "aisexec_ipc.state_keys",
+        "aisexec_ipc.steps",
         "aisexec_ipc.structure",
         "aisexec_ipc.votes",
     },

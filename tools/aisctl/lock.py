@@ -10,6 +10,8 @@ import click
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.entities import Seconds, complete_node, find_node
 from aisexec_tools.aisctl.output import CommandError
+from aisexec_tools.aisctl.status import advice_lines
+from aisexec_tools.common.health import HealthUnavailable, Problem, read_health
 from aisexec_tools.common.lck_exec import CONNECT_TIMEOUT, Job, JobError, run_job
 from aisexec_tools.compat.lck import print_locks, state_of
 from libais import lck
@@ -21,13 +23,23 @@ def _connect() -> lck.Handle:
     return lck.Handle(retry_for=CONNECT_TIMEOUT)
 
 
+def _problems() -> tuple[Problem, ...]:
+    try:
+        return read_health(services=False).lock_problems
+    except HealthUnavailable:  # the list itself may still be available to this user
+        return ()
+
+
 @click.command()
 @output.json_option
 def list_() -> None:
-    """List the holders and waiters of all locks."""
+    """List the holders and waiters of all locks, and say so if free locks wait for an absent node."""
+    problems = _problems()
     with _connect() as locks:
         if not output.wants_json():
             print_locks(locks)
+            for line in (line for one in problems for line in advice_lines(one)):
+                output.note(line.text)
             return
         found = [
             {
@@ -36,7 +48,7 @@ def list_() -> None:
             }
             for one in locks.taken()
         ]  # fmt: skip
-    output.result({"locks": found})
+    output.result({"locks": found, "problems": [one.as_json() for one in problems]})
 
 
 @click.command()

@@ -61,6 +61,7 @@ def _has_failed(row: Row) -> bool:
 def as_text(cluster: str, rows: Sequence[Row], now: float, model: ClusterHealth) -> str:
     """Format the status table. `now` is a Unix time."""
     warned = [f"Warning: {warning}" for warning in model.warnings]
+    warned += [f"{one.reason} {one.next_step}" for one in model.problems]
     if not any(row.entity is Entity.NODE for row in rows):
         head = f"{cluster}: no services are configured (amf.conf is missing or defines none)"
         return "\n".join([head, *warned])

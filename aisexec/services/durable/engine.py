@@ -40,7 +40,6 @@ from aisexec_ipc.state_keys import (
     FORCE_RESUME_KEY,
     LOST_KEY,
     OTHERS,
-    describe_wait,
     format_given_up,
     format_nodes,
 )
@@ -393,7 +392,8 @@ class Durable(Service):
         self._publish(AWAITED_KEY, nodes)
         self.reported_wait = "" if nodes == lost else nodes, lost
         if nodes:
-            warning = " ".join(describe_wait(*self.reported_wait))
+            reason, advice = self._ledger.explain.describe_durable_wait(*self.reported_wait)
+            warning = f"{reason} {advice.text}"
         elif agreement.unconfigured and agreement.wanted:
             nodes = format_nodes(_listed(agreement.unconfigured))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"

@@ -27,6 +27,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.steps import repair_fence
 
 TEST_COMPONENT: Final = "fence-test="
 """The prefix of the name under which the guard runs a test."""
@@ -62,7 +63,7 @@ class DeviceTests:
         self._timer: Alarm | None = None
 
     def follow(self, names: Mapping[int, str], assigned: Set[int]) -> None:
-        """Take the other members, or none to stop testing, and those of them that this node would fence."""
+        """Take the other nodes, or none to stop testing, and those of them that this node would fence."""
         if (names, assigned) != (self._names, self._assigned):
             self._names, self._assigned = names, assigned
             self._restart()
@@ -127,7 +128,7 @@ class DeviceTests:
         for one in found:
             if all(one.device != old.device for old in before or ()):
                 text = f"The fence test for {name} failed: {one.problem}"
-                log(LOG_WARNING, f"{text}. Repair the device, and run: aisctl node fence-test {name}")
+                log(LOG_WARNING, f"{text}. {repair_fence(name).text}")
         if before and not found:
             log(LOG_NOTICE, f"The fence devices of {name} pass their test again")
         self._requested.discard(nodeid)
@@ -137,14 +138,17 @@ class DeviceTests:
             self._on_change()
 
     def _ask(self, target: Target, device: Device) -> Steps:
-        """Return what is wrong with the device of a member, or an empty string."""
+        """Return what is wrong with the device of a node, or an empty string."""
         result = yield from act(device, device.test_action)
-        if has_status(result, IS_ON):
+        if has_status(result, IS_ON) and target.nodeid in self._context.members:
             self.misreporting.pop((target.nodeid, device.name), None)
         if not (device.has_status and has_status(result, IS_OFF)):
             return problem_of(device, result)
         if device.unfences:  # a member may lack access to storage until it has unfenced itself
             return ""
+        if target.nodeid not in self._context.members:  # "off" is plausible, unless the device always says so
+            known = self.misreporting.get((target.nodeid, device.name)) == (device.argv, device.options)
+            return f"{device.label} {REPORTS_RUNNING_NODE_OFF}" if known else ""
         # The answer is wrong only if the node passes the token afterwards. Losing the ring ends the test.
         answered_at = self._context.now
         while self._context.rotation_began_at < answered_at:

@@ -78,7 +78,7 @@ class FenceMonitor(Service):
     # Inputs from the ledger.
 
     def follow(self, names: Mapping[int, str], assigned: Set[int], *, has_term: bool) -> None:
-        """Take the members whose devices may be tested now, and those that this node would fence."""
+        """Take the nodes whose devices may be tested now, and those that this node would fence."""
         had_term = self._has_term
         self._names, self._assigned, self._has_term = names, assigned, has_term
         self._update_tests()

@@ -33,6 +33,7 @@ from aisexec.services.fencing.tasks import (
     problem_of,
 )
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.steps import confirm_off
 
 STATUS_TIMEOUT: Final = 5.0
 """Seconds for the device to report "off" after a fence agent's off action has succeeded."""
@@ -133,7 +134,7 @@ class Fence:
         self._may_run, self._on_fenced, self._on_active, self._record, self._misreports = hooks
         self.progress = f"fencing of {target.name}"
         """What fencing is waiting for, as a phrase to follow "waiting for". Empty once the node is off."""
-        self.has_succeeded = False
+        self.has_succeeded = self.has_failed = False
         self.is_requested = False
         """True if the node is fenced on request, and not because the ledger waits for it."""
         self.on_done: list[Callable[[str], None]] = []
@@ -191,10 +192,11 @@ class Fence:
         while problem := (yield from self._try_levels()):
             if pause == RETRY_MIN:  # the retries would push everything else out of the history
                 self._add_to_history("could not be fenced by", problem)
+            self.has_failed = True
             self.progress = f"fencing of {name}, which has failed so far: {problem}"
             until = "fencing succeeds" if self._config.is_required else "its lease expires"
             text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; takeover follows when"
-            log(LOG_ERR, f"{text} {until}. If {name} is powered off, run: aisctl node confirm-off {name}")
+            log(LOG_ERR, f"{text} {until}. {confirm_off(name).text}")
             yield Notify(partial(self._report, problem))
             yield Sleep(pause)
             pause = min(2 * pause, RETRY_MAX)
@@ -215,6 +217,7 @@ class Fence:
         if problem:
             context.log(LOG_ERR, f"Fencing {name} failed: {problem}")
             self._add_to_history("could not be fenced by", problem)
+            self.has_failed = True
             self._restore.start()
             yield Notify(partial(self._report, problem))
         else:  # a member that has only lost its storage unfences itself again
@@ -373,6 +376,11 @@ class Fencing:
     def progress(self, nodeid: int) -> str:
         """Return what the fencing of a node is waiting for, or "" if this node is not fencing it."""
         return self._fences[nodeid].progress if nodeid in self._fences else ""
+
+    def has_failed(self, nodeid: int) -> bool:
+        """Return True if this node is fencing a node, and an attempt has failed."""
+        fence = self._fences.get(nodeid)
+        return fence is not None and fence.has_failed and not fence.has_succeeded
 
     def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float]) -> None:
         """Fence the lost nodes in `names`, and cancel the unfinished operations for all other lost nodes."""

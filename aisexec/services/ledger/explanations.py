@@ -5,7 +5,7 @@ This module decides nothing. Its texts are for operators, so they avoid the ledg
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Iterable, Set
 from math import inf
 from typing import Final
 
@@ -18,13 +18,29 @@ from aisexec.services.corosync.quorum import Forecast
 from aisexec.services.corosync.votequorum.view import quorum_view
 from aisexec.services.fencing.policy_warning import PolicyWarning
 from aisexec.services.ledger import changes, settings
-from aisexec.services.ledger.charter import Use, united
+from aisexec.services.ledger.charter import Charters, Use, united
 from aisexec.services.ledger.decision import Absence, Decision, judge
-from aisexec.services.ledger.facts import UNLISTED, Facts
+from aisexec.services.ledger.facts import UNLISTED, Facts, StopTimes, Wait
 from aisexec.services.ledger.fences import Fences
-from aisexec.services.ledger.terms import stays_witness, wait_for_member
+from aisexec.services.ledger.terms import has_majority, removed, stays_witness, wait_for_member
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.health import Release
+from aisexec_ipc.state_keys import describe_wait
+from aisexec_ipc.steps import (
+    NO_ADVICE,
+    WAIT,
+    Act,
+    Advice,
+    Condition,
+    Fact,
+    Obstacle,
+    Step,
+    act,
+    bring_back,
+    configure,
+    confirm_off,
+    power_off,
+)
 
 WAITING_KEY: Final = "runtime.aisexec.waiting_for"
 WAIT_FOR_ALL_KEY: Final = "runtime.votequorum.wait_for_all_status"
@@ -55,9 +71,9 @@ class Explanations:
             self._policy_warning.update(policies.get(context.nodeid, set()), members)
         if decision.is_deciding or not context.quorate or self._logged == (ring.seq, decision.term):
             return
-        if decision.term is None and self._lacking():
+        if decision.term is None and (lacking := self._lacking()):
             self._logged = ring.seq, None
-            context.log(LOG_NOTICE, f"Starting and granting nothing: waiting for {self._lacking()}")
+            context.log(LOG_NOTICE, f"Starting and granting nothing: waiting for {lacking}")
         elif decision.term is not None and (Use.LOCKS not in decision.settled or self._lasts(decision)):
             self._logged, waits = (ring.seq, decision.term), ", and for ".join(self.waiting_for(Use.LOCKS))
             context.log(LOG_NOTICE, f"Absent nodes may hold locks or services: waiting for {waits}")
@@ -71,73 +87,190 @@ class Explanations:
         awaited = (one for one in decision.awaited(Use.LOCKS) if Use.LOCKS in absences[one].needs_proof)
         return any(facts.is_in_maintenance(one) or not fences.with_device([one]) for one in awaited)
 
+    # What the partition waits for.
+
     def waiting_for(self, use: Use) -> list[str]:
-        """Return the obstacles to a grant or takeover, as phrases to follow "waiting for"."""
+        """Return the obstacles to a grant or takeover with their advice, to follow "waiting for"."""
+        return [str(one) for one in self.obstacles(use)]
+
+    def obstacles(self, use: Use) -> list[Obstacle]:
+        """Return the obstacles to a grant or takeover on this node."""
         fences, decision, context = self._fences, self._fences.decision, self._context
         if not context.options.votequorum:
             return []
         if decision.term is None:
-            if not context.quorate or decision.is_deciding:
-                return ["quorum"]
-            coordinator = min(self._facts.ring.statuses, default=context.nodeid)
-            return [self._lacking() or f"quorum on {fences.name_of(coordinator)}"]
+            return [self.obstacle_to_term()]
         waits = [self.describe_wait(nodeid, use) for nodeid in decision.awaited(use)]
         if not decision.may_hold:
-            waits.append(f"all nodes to add {fences.name_of(context.nodeid)} to their nodelist")
+            waits.append(self.describe_admission(context.nodeid))
         if use is Use.SERVICES:
             waits += map(fences.describe_failed_stop, sorted(fences.failed_stops))
-            if (problem := fences.unfencing.problem) or fences.unfencing.is_pending:
-                waits.append(f"unfencing of {fences.name_of(context.nodeid)}" + (problem and f": {problem}"))
+            if fences.unfencing.problem or fences.unfencing.is_pending:
+                waits.append(self.describe_unfencing())
         return waits
 
-    def _lacking(self) -> str:
-        """Describe the nodes that a quorate ring still needs for a term, or return "" if it needs none."""
-        facts, members = self._facts, self._facts.ring.members
-        charters = united(one.charters for one in (facts.memory, *facts.ring.memories.values()))
-        if charters.is_majority(members, with_device=facts.voted_since <= self._context.now):
-            return ""
-        names = ", ".join(map(self._fences.name_of, sorted(charters.nodes - members)))
-        advice = "if they are off and will stay off, run: corosync-quorumtool -e VOTES"
-        return f"more of the nodes {names}, which may have a majority without this partition; {advice}"
+    def obstacle_to_term(self) -> Obstacle:
+        """Describe what a ring without a term waits for."""
+        context, ring = self._context, self._facts.ring
+        if self._fences.decision.is_deciding:
+            return Obstacle("quorum")
+        absent = sorted({*context.options.addresses, *context.options.learned} - ring.members)
+        returns = self.bring_back(absent) if absent else Advice.of(act(Act.BRING_BACK))
+        if context.quorate:  # but the coordinator is not
+            name = self._fences.name_of(min(ring.statuses, default=context.nodeid))
+            vote = Advice.of(act(Act.REPAIR_VOTE, name)) if quorum_view(context).device else NO_ADVICE
+            return self._lacking() or Obstacle(
+                f"quorum on {name}", returns | vote | self._lower_votes(absent)
+            )
+        if unseen := self._awaited_by_wait_for_all():
+            return Obstacle("quorum", returns | confirm_off(*unseen))
+        has_vote = not quorum_view(context).device or self._facts.voted_since < inf
+        vote = NO_ADVICE if has_vote else Advice.of(act(Act.REPAIR_VOTE, *self._names(ring.members)))
+        return Obstacle("quorum", returns | vote | self._lower_votes(absent))
 
-    def confirm_off_advice(self) -> str:
-        """Return advice to run `confirm-off` if only `wait_for_all` prevents quorum, and otherwise ""."""
+    def _known_charters(self) -> Charters:
+        return united(one.charters for one in (self._facts.memory, *self._facts.ring.memories.values()))
+
+    def _lacking(self) -> Obstacle | None:
+        """Describe the nodes that a quorate ring still needs for a term, if it needs any."""
+        facts, ring, charters = self._facts, self._facts.ring, self._known_charters()
+        has_vote = facts.voted_since <= self._context.now
+        if has_majority(facts, charters):
+            return None
+        absent = sorted(charters.nodes - ring.members)
+        names = ", ".join(self._names(absent))
+        what = f"more of the nodes {names}, which may have a majority without this partition"
+        # The vote of a removed node counts for this ring once an operator has confirmed that the node is off.
+        unconfirmed = [one for one in absent if self.is_removed(one) and one in self.missed()]
+        if not unconfirmed:
+            return Obstacle(what, self.bring_back(absent) | self._lower_votes(absent))
+        suffices = charters.is_majority(charters.nodes.difference(unconfirmed), with_device=has_vote)
+        return Obstacle(what, self.bring_back(absent * suffices) | power_off(*self._names(unconfirmed)))
+
+    def _lower_votes(self, absent: Iterable[int]) -> Advice:
+        """Return the advice to let the members have quorum by themselves."""
+        facts, quorum = self._facts, quorum_view(self._context)
+        votes = dict(quorum.votes)
+        total = sum(votes.get(one, 1) for one in facts.ring.members) + quorum.device * (
+            facts.voted_since < inf
+        )
+        gone = (Condition(Fact.GONE, tuple(self._names(absent))),)
+        step = Step(
+            Act.RUN, argv=("corosync-quorumtool", "-e", str(total)), requires=gone, may_lose_data=True
+        )
+        return Advice.of(step)
+
+    def _awaited_by_wait_for_all(self) -> list[str]:
+        """Name the absent nodes if only `wait_for_all` prevents quorum."""
         context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
-        absent = [self._fences.name_of(one) for one, _ in quorum.votes if one not in ring.members | ring.off]
-        present = sum(votes for nodeid, votes in quorum.votes if nodeid in ring.members)
-        total = max(quorum.expected, sum(votes for _, votes in quorum.votes) + quorum.device)
-        is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and ring.is_decided and not context.quorate
-        if not (absent and is_waiting and (quorum.is_pair or 2 * present > total)):
-            return ""
-        commands = "; ".join(f"aisctl node confirm-off {name}" for name in absent)
-        return (
-            f"This node has no quorum until {' and '.join(absent)} has joined or is confirmed off, because a"
-            f" daemon forgets a fence when it crashes or stops. If the power is off there, run: {commands}"
+        is_waiting = context.map.number(WAIT_FOR_ALL_KEY) and not (context.quorate or ring.has_term)
+        if not (is_waiting and self._fences.accepts_confirmation):
+            return []
+        return self._names(one for one, _ in quorum.votes if one not in ring.members | ring.off)
+
+    def describe_wait_for_all(self) -> str:
+        """Return a sentence that says so if only `wait_for_all` prevents quorum, and otherwise ""."""
+        absent = " and ".join(self._awaited_by_wait_for_all())
+        return absent and (
+            f"This node has no quorum until {absent} has joined or is confirmed off, because a daemon"
+            " forgets a fence when it crashes or stops."
         )
 
-    def describe_wait(self, nodeid: int, use: Use) -> str:
-        """Describe what will release an absent node, as a phrase to follow "waiting for"."""
+    def describe_wait(self, nodeid: int, use: Use) -> Obstacle:
+        """Describe what will release an absent node."""
         fences, now = self._fences, self._context.now
         name, absence = fences.name_of(nodeid), fences.decision.absences.get(nodeid)
-        advice = f"if it is powered off, run: aisctl node confirm-off {name}"
         if nodeid == UNLISTED:
-            return "all nodes that expected_votes counts to join once, or for a reload with a lower value"
+            lower = configure("lower expected_votes in corosync.conf on all nodes, and reload")
+            what = "all nodes that expected_votes counts to join once"
+            return Obstacle(what, Advice.of(act(Act.BRING_BACK)) | lower)
         if fences.is_restarting(nodeid):
-            return f"the daemon on {name} to restart"
+            return Obstacle(f"the daemon on {name} to restart")
         if absence is None or use not in absence.needs_proof:
             seconds = 0.0 if absence is None else max(0.0, absence.ends_at(use) - now)
             if absence is None or absence.ends_at(use) == absence.wait.until:
-                return f"the lease of {name} to expire, in {seconds:.1f} s"
+                return Obstacle(f"the lease of {name} to expire, in {seconds:.1f} s")
             if absence.wait.times.reset_ms:
-                return f"the watchdog to reset {name}, in {seconds:.1f} s"
-            return f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s; {advice}"
-        may_fence = fences.fencing.config.is_configured and not absence.wait.is_cut_off
+                return Obstacle(f"the watchdog to reset {name}, in {seconds:.1f} s")
+            what = f"the lease and the stop timeouts of {name} to expire, within {seconds:.1f} s"
+            return Obstacle(what, WAIT | confirm_off(name))
+        may_fence = fences.with_device([nodeid]) and not absence.wait.is_cut_off
         if may_fence and not self._facts.is_in_maintenance(nodeid):
             seconds = fences.grace(nodeid)
             when = f", unless it returns within its lease, in {seconds:.1f} s" if seconds else ""
-            return fences.fencing.progress(nodeid) or f"fencing of {name}{when}"
+            return Obstacle(
+                fences.fencing.progress(nodeid) or f"fencing of {name}{when}", self.way_out(nodeid)
+            )
         cause = ", because its fence has cut no power" if absence.wait.is_cut_off else ""
-        return f"{name} to rejoin{cause}; {advice}"
+        what = f"an operator to confirm that the removed node {name} is off"
+        return Obstacle(what if self.is_removed(nodeid) else f"{name} to rejoin{cause}", self.way_out(nodeid))
+
+    def describe_admission(self, nodeid: int) -> Obstacle:
+        """Describe what a member waits for that may not yet hold locks or services."""
+        ring, name = self._facts.ring, self._fences.name_of(nodeid)
+        what = f"all nodes to add {name} to their nodelist"
+        if len({one.wish.voters for one in ring.statuses.values()}) > 1:
+            return Obstacle(
+                what, configure("give all nodes the same nodelist and quorum section, and reload")
+            )
+        absent = sorted(self._facts.memory.charters.nodes - ring.members)
+        unconfirmed = [one for one in absent if not self._fences.decision.has_left(one, Use.ALL)]
+        removed_nodes = self._names(filter(self.is_removed, unconfirmed))
+        advice = power_off(*removed_nodes) if removed_nodes else self.bring_back(absent)
+        return Obstacle(what, advice or WAIT)
+
+    def unadmitted(self) -> list[int]:
+        """Return the members of the term that may not yet hold locks or services."""
+        facts, has_term = self._facts, self._fences.decision.term is not None
+        return [
+            one for one in sorted(facts.ring.statuses) if has_term and not facts.memory.charters.lists(one)
+        ]
+
+    def describe_unfencing(self) -> Obstacle:
+        """Describe why this node has no access to fenced storage."""
+        fences, name = self._fences, self._fences.name_of(self._context.nodeid)
+        if not (problem := fences.unfencing.problem):
+            return Obstacle(f"unfencing of {name}")
+        repair = Advice.of(act(Act.REPAIR_FENCE, name))
+        return Obstacle(
+            f"unfencing of {name}: {problem}", next(map(self.way_out, fences.possible_fencers()), repair)
+        )
+
+    def describe_durable_wait(self, absent: str, lost: str) -> tuple[str, Advice]:
+        """Return why durable state waits, and what to do. See `describe_wait` in aisexec_ipc.state_keys."""
+        return describe_wait(absent, lost, self._fences.name_of, self.is_removed)
+
+    # Advice about absent nodes.
+
+    def _names(self, nodes: Iterable[int]) -> list[str]:
+        return [self._fences.name_of(one) for one in sorted(nodes)]
+
+    def is_removed(self, nodeid: int) -> bool:
+        """Return True if no member's nodelist has an absent node, so that the node cannot return."""
+        listed, facts = self._context.options.addresses, self._facts
+        is_unlisted = bool(listed) and nodeid not in (UNLISTED, *listed, *facts.ring.members)
+        return is_unlisted and bool(removed(facts, [nodeid]))
+
+    def missed(self) -> set[int]:
+        """Return the absent nodes that the ring waits for, whether or not a nodelist has them."""
+        decision, ring = self._fences.decision, self._facts.ring
+        if decision.term is not None or decision.is_deciding or not self._context.options.votequorum:
+            return {*decision.awaited(Use.ALL)} - {UNLISTED}
+        charters = self._known_charters()
+        return {*charters.nodes} - ring.members - ring.off - removed(self._facts, charters.removed)
+
+    def bring_back(self, nodes: Iterable[int]) -> Advice:
+        """Return the advice to bring back those of these absent nodes that have not been removed."""
+        return bring_back(*self._names(one for one in nodes if not self.is_removed(one)))
+
+    def way_out(self, nodeid: int) -> Advice:
+        """Return the ways to end the wait for an absent node that only proof releases."""
+        fences, name = self._fences, self._fences.name_of(nodeid)
+        repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
+        confirmation = power_off(name) if self.is_removed(nodeid) else confirm_off(name)
+        return (
+            self.bring_back([nodeid]) | repair | (confirmation if fences.accepts_confirmation else NO_ADVICE)
+        )
 
     # Maintenance.
 
@@ -206,17 +339,29 @@ class Explanations:
 
     def release_of(self, nodeid: int) -> Release:
         """Return what must happen before a node's services can be taken over. A member is assumed lost."""
-        fences, facts = self._fences, self._facts
+        return self._release(self._if_lost(nodeid)) if self._context.options.votequorum else Release.TIME
+
+    def release_in_fresh_term(self, nodeid: int) -> Release:
+        """Return what an absent node needs again if the members lose their majority or restart.
+
+        The term that follows cannot rule out that the node has run meanwhile, so no earlier proof counts.
+        """
         if not self._context.options.votequorum:
             return Release.TIME
-        absence = self._if_lost(nodeid)
+        needs_proof = self._facts.memory.charters.proof_for(nodeid)
+        return self._release(judge(self._facts, Wait(nodeid, self._context.now, needs_proof, StopTimes())))
+
+    def _release(self, absence: Absence) -> Release:
+        fences, facts, nodeid = self._fences, self._facts, absence.wait.nodeid
         if Use.SERVICES not in absence.needs_proof:
             return Release.TIME
         # A storage fence satisfies `fence_required`. If the charter itself demands proof, only a power fence
         # is enough.
         needs_power_off = Use.SERVICES in absence.wait.needs_proof or facts.memory.charters.is_proof_only
         is_enough = fences.can_power_off(nodeid) if needs_power_off else fences.with_device([nodeid])
-        may_fence = is_enough and not (absence.wait.is_cut_off or facts.is_in_maintenance(nodeid))
+        has_fencer = any(one.can_fence for member, one in facts.ring.statuses.items() if member != nodeid)
+        is_spared = absence.wait.is_cut_off or facts.is_in_maintenance(nodeid)
+        may_fence = is_enough and has_fencer and not is_spared
         return Release.FENCE if may_fence else Release.OPERATOR
 
     def disk_release_of(self, nodeid: int) -> Release:

@@ -20,6 +20,7 @@ from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Decision
 from aisexec.services.ledger.facts import NO_TERM, UNLISTED, ConfirmOff, Facts
 from aisexec.totem.types import LOG_WARNING, Configuration
+from aisexec_ipc.steps import Act, Advice, Obstacle, act, power_off
 
 
 class FailedTests(NamedTuple):
@@ -180,23 +181,31 @@ class Fences:
         and join another partition unnoticed. The confirmation is therefore accepted only if this ring has
         quorum, or lacks it only because of `wait_for_all`.
         """
-        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        context, ring = self._context, self._facts.ring
         if not context.options.votequorum:
             return True
         if ring.has_term:
             self._give_proof(nodeid, is_off=True)
             self._record_confirmation(nodeid)
             return True
-        votes = dict(quorum.votes)
-        total = max(quorum.expected, sum(votes.values()) + quorum.device)
-        has_majority = 2 * sum(votes.get(one, 1) for one in ring.members) > total
-        if not (ring.is_decided and (context.quorate or has_majority or self.is_two_node)):
+        if not self.accepts_confirmation:
             return False
         self._send(ConfirmOff(NO_TERM, nodeid))
         context.report_nodes_off(ring.off | {nodeid})
         self._confirmed_early.add(nodeid)
         self._record_confirmation(nodeid)
         return True
+
+    @property
+    def accepts_confirmation(self) -> bool:
+        """True if `confirm_off` would succeed now."""
+        context, ring, quorum = self._context, self._facts.ring, quorum_view(self._context)
+        if ring.has_term or not context.options.votequorum:
+            return True
+        votes = dict(quorum.votes)
+        total = max(quorum.expected, sum(votes.values()) + quorum.device)
+        has_majority = 2 * sum(votes.get(one, 1) for one in ring.members) > total
+        return ring.is_decided and (context.quorate or has_majority or self.is_two_node)
 
     def _record_confirmation(self, nodeid: int) -> None:
         self.monitor.note_departure(nodeid, Departure.CONFIRMED_OFF)
@@ -318,23 +327,26 @@ class Fences:
         """Return True if the given node has a fence device that can power it off."""
         return bool(self.with_device([nodeid])) and self.fencing.config.can_power_off(nodeid)
 
-    def _unfencing_obstacle(self) -> str:
-        """Return why this node must not unfence itself, or "" if it may.
+    def possible_fencers(self) -> list[int]:
+        """Return the absent nodes that may have fenced this one.
 
-        With `two_node`, both nodes have a term after a split, so the absent node may have fenced this one.
+        With `two_node`, both nodes have a term after a split, so each can fence the other.
         """
-        for nodeid, (wait, *_) in self.decision.absences.items() if self.is_two_node else ():
-            if not (Use.SERVICES in wait.proven or wait.is_cut_off):
-                name = self.name_of(nodeid)
-                advice = f"if it is powered off, run: aisctl node confirm-off {name}"
-                return f"{name} may have fenced this node; {advice}"
-        return ""
+        waits = (one.wait for one in self.decision.absences.values() if self.is_two_node)
+        return [one.nodeid for one in waits if not (Use.SERVICES in one.proven or one.is_cut_off)]
+
+    def _unfencing_obstacle(self) -> str:
+        """Return why this node must not unfence itself, or "" if it may."""
+        return next((f"{self.name_of(one)} may have fenced this node" for one in self.possible_fencers()), "")
 
     # Tests of the devices.
 
     def _assign_tests(self, *, is_fence_due: bool) -> None:
         here, first = self._context.nodeid, self._fencer(without=frozenset())
-        names = {one: self.name_of(one) for one in self._facts.ring.members - {here} if not is_fence_due}
+        # A term that does not continue this one has to fence the absent nodes again, so they are tested, too.
+        absent = self.with_device(self.decision.absences.keys() & self._context.options.addresses.keys())
+        nodes = (self._facts.ring.members | absent) - {here}
+        names = {one: self.name_of(one) for one in nodes if not is_fence_due}
         assigned = set(names) if here == first else set()
         if first is not None and here == self._fencer(without={first}):
             assigned = {first}
@@ -346,7 +358,7 @@ class Fences:
         return fencer is not None and self.monitor.has_tested(fencer, nodeid)
 
     def failed_tests(self, nodeid: int) -> FailedTests | None:
-        """Return the failed tests of a member's devices, or None if there are none."""
+        """Return the failed tests of a node's devices, or None if there are none."""
         found = list(self.monitor.failures(nodeid))
         if not found:
             return None
@@ -356,6 +368,11 @@ class Fences:
         has_level = self.fencing.config.can_fence_without(nodeid, failed, must_power_off=must_power_off)
         problems = "; ".join(f"on {self.name_of(tester)}, {one.problem}" for tester, one in found)
         return FailedTests(problems, is_fatal=bool(failed) and not has_level)
+
+    def is_failing(self, nodeid: int) -> bool:
+        """Return True if a test or an attempt has shown that fencing a node does not work."""
+        tests = self.failed_tests(nodeid)
+        return (tests is not None and tests.is_fatal) or self.fencing.has_failed(nodeid)
 
     # Members that cannot stop a service.
 
@@ -388,19 +405,24 @@ class Fences:
         are_enough = (one.stands_alone or one.has_most_votes(others, with_device=has_vote) for one in each)
         return bool(others) and all(are_enough)
 
-    def describe_failed_stop(self, nodeid: int) -> str:
-        """Describe what must happen after a member's failed stop, as a phrase to follow "waiting for"."""
+    def describe_failed_stop(self, nodeid: int) -> Obstacle:
+        """Describe what must happen after a member's failed stop."""
         name, is_removed = self.name_of(nodeid), self.is_to_be_removed(nodeid)
+        repair = Advice.of(act(Act.REMOVE_CAUSE, name))
+        # The confirmation needs quorum, and a node that is still running.
+        others = sorted(self._facts.ring.statuses.keys() - self.failed_stops)
+        elsewhere = [self.name_of(one) for one in others[:1] if nodeid == self._context.nodeid]
+        advice = repair | power_off(name, on=elsewhere) if self._is_dispensable(nodeid) else repair
         if is_removed and self.can_power_off(nodeid):
-            return f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"
+            what = f"{self.fencing.progress(nodeid) or f'fencing of {name}'} (it cannot stop a service)"
+            return Obstacle(what, advice) if self.is_failing(nodeid) else Obstacle(what)
         if is_removed and self._facts.ring.statuses[nodeid].times.reset_ms:
-            return f"the watchdog to reset {name} (it cannot stop a service)"
+            return Obstacle(f"the watchdog to reset {name} (it cannot stop a service)")
         reason = ""
         if not self._is_dispensable(nodeid):
             reason = ", because the cluster could not continue without it"
         elif self.with_device([nodeid]) and not self.can_power_off(nodeid):
             reason = ", because its fence devices only cut off storage, which would leave it in the cluster"
-        return (
-            f"{name} to stop a service, which has failed so far. It is not fenced{reason}. Remove the cause,"
-            f" or power it off and run: aisctl node confirm-off {name}"
+        return Obstacle(
+            f"{name} to stop a service, which has failed so far. It is not fenced{reason}", advice
         )

@@ -45,7 +45,7 @@ def test_wording(advice, text):
     assert advice.text == text
 
 
-@pytest.mark.parametrize("kind", [one for one in Act if one is not Act.RUN])
+@pytest.mark.parametrize("kind", [one for one in Act if one not in (Act.RUN, Act.LOOK)])
 @pytest.mark.parametrize("fact", Fact)
 def test_every_act_and_fact_has_a_wording(kind, fact):
     text = Advice.of(act(kind, "n2", subject="do x"), aisctl("y", given=Condition(fact, ("n2",)))).text

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from aisexec_ipc.steps import bring_back
 from aisexec_tools.common.health import Health, NodeHealth, NodeState, ServiceHealth
 
 COROSYNC: Final = (
@@ -20,8 +21,13 @@ def node_by_membership(name: str, nodeid: int, status: str, *, quorate: bool) ->
     if status == "joined":
         return NodeHealth(name, nodeid, NodeState.ONLINE)
     absent = NodeState.LOST if status == "left" else NodeState.OFF
-    step = f"Check the power, the network and the daemon of {name}."
-    return NodeHealth(name, nodeid, absent if quorate else NodeState.UNKNOWN, "It is not in the ring.", step)
+    return NodeHealth(
+        name,
+        nodeid,
+        absent if quorate else NodeState.UNKNOWN,
+        "It is not in the ring.",
+        advice=bring_back(name),
+    )
 
 
 def unknown_services(names: Iterable[str]) -> tuple[ServiceHealth, ...]:

@@ -14,6 +14,7 @@ from aisexec_tools.common.health import (
     DurableHealth,
     Health,
     NodeHealth,
+    Problem,
     ServiceHealth,
     abbreviate,
 )
@@ -94,9 +95,9 @@ def state(reading: Reading) -> State:
 
 
 def notes(reading: Reading) -> list[str]:
-    """Return what belongs to no service or node: durable state, the daemon's warnings and failed links."""
+    """Return what belongs to no service or node: problems, durable state, warnings and failed links."""
     durable = reading.health.durable
-    found = []
+    found = [f"{one.reason} {_step(one)}" for one in reading.health.problems]
     if durable.state not in (Health.HEALTHY, Health.STOPPED):
         found.append(" ".join(filter(None, (durable.reason, _step(durable)))))
     members = {node.nodeid for node in reading.members}
@@ -107,7 +108,7 @@ def notes(reading: Reading) -> list[str]:
     return [printable(note) for note in (*found, *reading.health.warnings)]
 
 
-def _step(entry: ServiceHealth | NodeHealth | DurableHealth) -> str:
+def _step(entry: ServiceHealth | NodeHealth | DurableHealth | Problem) -> str:
     risk = " (this can lose data)" if entry.may_lose_data else ""
     return f"Next step{risk}: {entry.next_step}" if entry.next_step else ""
 

@@ -8,7 +8,6 @@ from typing import Final, cast
 
 from aisexec.config.types.cluster import Cluster, Group, Kind, Unit
 from aisexec.services.corosync.quorum import Quorum
-from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health.targets import reachable
 from aisexec.services.failover.amf.names import EntityRef
@@ -188,9 +187,9 @@ class RehearsedCluster(Network):
         best = [node for node in self.nodes.values() if node.up and not node.paused]
         best.sort(key=lambda node: (self.is_cut_off(node.nodeid), not self._is_quorate(node)))
         for node in best:
-            table = cast("Amf", node.executive.services[Amf.id]).table
+            amf = cast("Amf", node.executive.services[Amf.id])
             named = EntityRef(Entity.INSTANCE, self.group(label).instances[0])
-            return list(why(table, named, self.wall_time(node.nodeid)))
+            return amf.commands.why(named)
         return ["No node is running."]
 
     def _is_quorate(self, node: Node) -> bool:

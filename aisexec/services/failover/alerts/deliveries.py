@@ -13,6 +13,7 @@ from aisexec.services.failover.alerts.limits import ALERTS_QUEUED_MAX
 from aisexec.services.failover.alerts.messages import Event, Finished, Pending
 from aisexec.services.failover.alerts.runner import Runner
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+from aisexec_ipc.steps import Advice, aisctl
 
 
 class Deliveries:
@@ -72,8 +73,8 @@ class Deliveries:
     def _finish(self, name: str, event: Event, problem: str) -> None:
         self._queues.get(name, {}).pop(event.id, None)
         if problem:
-            advice = f"Check it with `aisctl alert test {name.partition('/')[0]}`"
-            self._context.log(LOG_ERR, f"Alert {name} failed: {problem}. {advice}. Not sent: {event.text}")
+            advice = Advice.of(aisctl("alert", "test", name.partition("/")[0], purpose="to check it")).text
+            self._context.log(LOG_ERR, f"Alert {name} failed: {problem}. Not sent: {event.text} {advice}")
         else:
             self._context.log(LOG_NOTICE, f"Alert {name} sent: {event.text}")
         self._publish(Finished(event.id, name, is_delivered=not problem))

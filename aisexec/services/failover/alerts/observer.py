@@ -30,6 +30,7 @@ from aisexec.services.failover.amf.table.state import has_single_active
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.health import Health, ServiceHealth
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.steps import look
 
 QUORUM: Final = "quorum"
 NODE, FENCING, HEALTH, PLACE = "node ", "fencing ", "health ", "place "
@@ -190,9 +191,10 @@ class Observer:
             if state == PRESENT:
                 yield self._baseline(QUORUM, state, EventKind.QUORUM_REGAINED, "The cluster has quorum.")
             elif self._context.machine.has_earlier_guard:  # only the daemon is new, and services may run
-                advice = self._ledger.explain.confirm_off_advice()
-                if advice and self._is_due(QUORUM, state):
-                    text = f"The daemon on {view.names[view.nodeid]} has restarted. {advice}"
+                reason = self._ledger.explain.describe_wait_for_all()
+                if reason and self._is_due(QUORUM, state):
+                    advice = self._ledger.explain.obstacle_to_term().advice
+                    text = f"The daemon on {view.names[view.nodeid]} has restarted. {reason} {advice.text}"
                     yield self._event(QUORUM, state, EventKind.QUORUM_LOST, text, nodeid=view.nodeid)
         elif self._is_due(QUORUM, state, is_cut=state == LOST):
             kind, text = EventKind.QUORUM_REGAINED, f"Quorum is regained, with {members}."
@@ -284,7 +286,9 @@ class Observer:
         elif held.failure:
             if self._is_due(subject, failed, in_transition=held.is_restarting):
                 outlook = "It is being restarted." if held.is_restarting else "Its recovery needs quorum."
-                text = f"{name} has failed on {here}: {held.failure}. {outlook} Run aisctl status on {here}."
+                text = (
+                    f"{name} has failed on {here}: {held.failure}. {outlook} {look('status', on=[here]).text}"
+                )
                 yield self._event(subject, failed, EventKind.SERVICE_FAILED, text, name, view.nodeid)
         elif before != failed:
             self._is_due(subject, before or "")

@@ -169,7 +169,7 @@ class Amf(Service):
         self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards, disks)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
-        self._commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
+        self.commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
         self._notifications = Notifications(context, publisher)
         self._outages = Outages(context)
         self._history = StoredHistory(context, status)
@@ -245,7 +245,7 @@ class Amf(Service):
     # Clients and the guard.
 
     def requests(self) -> Mapping[int, Request]:
-        handlers = {**self._commands.handlers(), **self._requests.handlers()}
+        handlers = {**self.commands.handlers(), **self._requests.handlers()}
         handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
         find_client = self._clients.__getitem__
         bound = {
@@ -260,7 +260,7 @@ class Amf(Service):
         del self._clients[client.id]
         self._requests.on_disconnected(client)
         self._attributes.on_disconnected(client)
-        self._commands.pending.on_disconnected(client.id)
+        self.commands.pending.on_disconnected(client.id)
 
     def start(self) -> None:
         self._history.load()
@@ -477,7 +477,7 @@ class Amf(Service):
         # do the same to keep the tables equal.
         counts = self._ledger.decision.accepts_commands or not self.table.all_have_ledger
         if sender == self.context.nodeid:
-            self._commands.pending.on_delivered(command, applied=counts)
+            self.commands.pending.on_delivered(command, applied=counts)
         if not counts or not apply_command(self.table, command, time):
             return
         self._on_admin_state_changed()
@@ -528,7 +528,7 @@ class Amf(Service):
         self._coordinator.on_new_table()
         supervisor.barrier.on_reload()
         self._attributes.fail_pending_writes()
-        self._commands.pending.on_reload()
+        self.commands.pending.on_reload()
         self.local.load(table)
         self._takeover.disks.on_reload()
         self._old_guards.on_new_table()

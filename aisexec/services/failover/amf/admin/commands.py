@@ -14,11 +14,11 @@ from aisexec.services.failover.amf.admin.operations import Verdict, validate_req
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
 from aisexec.services.failover.amf.admin.status import history_rows, status_rows
 from aisexec.services.failover.amf.admin.what_if import what_if
-from aisexec.services.failover.amf.admin.why import gone_hint, why
+from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
-from aisexec.services.failover.amf.health.service import SEE_WHY, service_health
+from aisexec.services.failover.amf.health.service import see_why, service_health
 from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
@@ -40,6 +40,7 @@ from aisexec_ipc.layouts.amf import (
     pack_text,
 )
 from aisexec_ipc.layouts.calls import payload
+from aisexec_ipc.steps import WAIT, Act, Advice, Obstacle, act, configure
 
 _ANSWERED_AT_ONCE: Final = (Operation.GONE, Operation.FENCE, Operation.ENSURE_OFF)
 
@@ -117,23 +118,28 @@ class Commands:
         if target is None:
             self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.NOT_EXIST))
             return
-        lines = []
-        if self._ledger.fences.is_two_node and not table.may_assign:
-            # One node of a two-node cluster has started without its peer.
-            lines += [
-                gone_hint(node.name) for node in table.cluster.nodes if node.nodeid not in table.present
-            ]
-        lines += why(table, target, self._context.wall_time)
+        self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, self.why(target)))
+
+    def why(self, target: EntityRef) -> list[str]:
+        """Return the lines of `aisctl service why`."""
+        table = self._status.table
+        lines = list(why(table, target, self._context.wall_time))
         if target.entity is Entity.INSTANCE:
             service = service_health(self._health.view(), table.cluster.instances[target.number])
             lines += [f"Health: {service.state}. {service.reason}"] * bool(service.reason)
-            if service.next_step and not service.next_step.startswith(SEE_WHY):
+            if service.advice and service.advice != see_why(service.name):
                 lines.append(f"Next step: {service.next_step}")
         unsure = map(self._ledger.fences.name_of, sorted(self._status.awaited))
-        waits = [f"{one} to stop or report the services that it may still run; see its log" for one in unsure]
-        waits += self._ledger.explain.waiting_for(Use.SERVICES)
-        lines += [f"Waiting for {what}." for what in waits]
-        self._context.respond(client.id, pack_text(AmfRequest.WHY, CsError.OK, lines))
+        waits = [
+            Obstacle(
+                f"{one} to stop or report the services that it may still run",
+                Advice.of(act(Act.READ_LOG, one)),
+            )
+            for one in unsure
+        ]
+        waits += self._ledger.explain.obstacles(Use.SERVICES)
+        lines += [f"Waiting for {one.what}." + f" {one.advice.text}" * (one.advice != WAIT) for one in waits]
+        return lines
 
     def _what_if(self, client: Client, message: bytes) -> None:
         request = AMF_WHAT_IF_REQUEST.unpack(message)
@@ -180,7 +186,8 @@ class Commands:
             text = (
                 f"{names} could get quorum without knowing of the maintenance, and start the services again"
             )
-            advice = "wait until more nodes are online, run this release and have the same voters"
+            same = configure("give all nodes the same nodelist and quorum section, and reload")
+            advice = (self._ledger.explain.bring_back(absent) or same).clause
             return Verdict(CsError.BAD_OPERATION, f"{text}; {advice}")
         command = AdminCommand(operation, target, node.number)
         verdict = validate_request(table, command)
@@ -238,6 +245,8 @@ class Commands:
         if nodeid in self._context.members:
             return Verdict(CsError.BAD_OPERATION, "the node is still a member of the cluster")
         if not self._ledger.fences.confirm_off(nodeid):
+            if self._ledger.decision.is_deciding:  # as it is just after the operator has cut the power
+                return Verdict(CsError.TRY_AGAIN, "the membership is changing")
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
         self._context.log(LOG_NOTICE, f"An operator has declared node {nodeid} powered off")
         return Verdict(CsError.OK)

@@ -20,6 +20,7 @@ from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE, Configuration
+from aisexec_ipc.steps import Advice, aisctl, power_off
 
 MEMBER_GRACE: Final = 60.0
 """Seconds that a failed node has, after it rejoins, to restart dlm_controld before it is fenced.
@@ -106,12 +107,14 @@ class DlmFencing:
         """Return what recovery waits for, and request a fence if nothing else would end the wait."""
         context, ledger, peer = self._context, self._ledger, self._peer(nodeid)
         name, is_member = ledger.fences.name_of(nodeid), nodeid in context.members
-        confirm = f"power it off and run: aisctl node confirm-off {name}"
+        confirm = power_off(name).clause
         if ledger.decision.term is None:
             return "quorum"
         is_idle = peer.idle_at >= failed_at - NOTICE_DELAY_MAX or nodeid in self._takeover.idle
         if is_idle and (is_member or ledger.decision.has_left(nodeid, Use.SERVICES)):
-            advice = f"if it is not going to, run: aisctl node fence {name}"
+            advice = Advice.of(
+                aisctl("node", "fence", name, risky=True, purpose="if it is not going to")
+            ).clause
             return f"{name}, which has come back without locks, to start dlm_controld; {advice}"
         if self._status.table.is_in_maintenance(nodeid):
             return f"the maintenance of {name} to end; to recover before that, {confirm}"

@@ -21,6 +21,7 @@ from aisexec.services.failover.amf.table.stamps import Setting, Stamps
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import NO_OP, Admin, Entity, Operation
+from aisexec_ipc.steps import Advice, aisctl, confirm_off
 
 _STATE_CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
     Operation.UNLOCK: (frozenset({Admin.LOCKED, Admin.SHUTTING_DOWN}), Admin.UNLOCKED),
@@ -54,10 +55,7 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
         return verdict
     units = (table.cluster.units[unit] for unit in table.actives(command.target.number))
     lost = next((unit.node for unit in units if unit.nodeid and unit.nodeid not in table.present), "")
-    reason = (
-        f"it may still run on the lost node {lost}. If that is powered off, run: aisctl node confirm-off"
-        f" {lost}"
-    )
+    reason = f"it may still run on the lost node {lost}. {confirm_off(lost).text}"
     return Verdict(CsError.BAD_OPERATION, reason) if lost else _OK
 
 
@@ -125,7 +123,8 @@ def _follower_left_behind(table: Table, source: Unit, destination: Unit) -> str:
     for follower, problem in follower_problems(table, destination, is_retry=True):
         if problem and follower.number in able:
             what = f"{follower.label} runs with it and cannot run on {destination.label} ({problem})"
-            return f"{what}; to move it anyway, first run: aisctl service stop {follower.label}"
+            stop = aisctl("service", "stop", follower.label, purpose="to move it anyway")
+            return f"{what}; {Advice.of(stop).clause}"
     return ""
 
 
@@ -146,10 +145,7 @@ def _validate_promotion(table: Table, command: AdminCommand) -> Verdict:
             return Verdict(
                 CsError.BAD_OPERATION, f"it is active on {other.node}; use move, which loses no data"
             )
-        text = (
-            f"it may still run on {other.node}. If that is powered off, run: aisctl node confirm-off"
-            f" {other.node}"
-        )
+        text = f"it may still run on {other.node}. {confirm_off(other.node).text}"
         return Verdict(CsError.BAD_OPERATION, text)
     reason = next(table.obstacles(unit), "")
     return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK

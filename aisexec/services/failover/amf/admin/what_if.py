@@ -13,6 +13,7 @@ from aisexec.config.types.stop_time import with_awaited
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.observer import Observer
 from aisexec.services.failover.amf.health.targets import reachable
+from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.preferences import decide
 from aisexec.services.failover.amf.table.records import ACTIVE, NodeState, Plan
 from aisexec.services.failover.amf.table.scheduler import candidates
@@ -45,7 +46,12 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     then = _plan_without(table, groups, lost if may_act else table.present)
     moves = list(_moves(table, groups, then))
     if not may_act:
-        yield from (move.row._replace(note="nobody: there is no quorum") for move in moves)
+        note = "nobody: there is no quorum"
+        # The term that follows the return of quorum needs new proof about the nodes that are absent now.
+        later = {nodeid: _in_effect(view, nodeid, one.later_release) for nodeid, one in view.absences.items()}
+        if manual := view.named(one for one in later if later[one] is Release.OPERATOR):
+            note += f"; afterwards nobody until {manual} returns or is confirmed off"
+        yield from (move.row._replace(note=note) for move in moves)
         return
     # By the ledger's rule START, a takeover waits until every absent node is released, including the nodes
     # that did not run the service.
@@ -55,17 +61,26 @@ def what_if(table: Table, lost: Set[int], health: Observer, takeover: Takeover) 
     for row, source, target in moves:
         waits = [(release, one == source.nodeid, one) for one, release in releases.items()]
         waits += ((release, True, one) for one, release in _disk_waits(table, health, takeover, source, lost))
-        release, _, nodeid = max(waits, default=(Release.TIME, True, source.nodeid))
+        ranked = ((_in_effect(view, one, release), is_own, one, release) for release, is_own, one in waits)
+        release, _, nodeid, by_design = max(ranked, default=(Release.TIME, True, source.nodeid, Release.TIME))
         if target is None:
             yield row._replace(note="nobody")
         elif table.is_in_maintenance(target.nodeid):
             yield row._replace(note=f"nobody: {target.label} is in maintenance")
+        elif target.nodeid in view.unadmitted:
+            yield row._replace(note=f"nobody: {target.label} has not yet been added")
         elif release is Release.OPERATOR:
             note = f"nobody until {takeover.ledger.fences.name_of(nodeid)} is confirmed off"
+            note += ", because it cannot be fenced" * (by_design is Release.FENCE)
             yield row._replace(note=f"{note}; then {target.label}", presence=release)
         else:
             after = round(1000 * seconds[source.group])
             yield row._replace(note=target.label, nodeid=target.nodeid, presence=release, after=after)
+
+
+def _in_effect(view: View, nodeid: int, release: Release) -> Release:
+    """Return what a takeover really waits for, given that a node's fence may be known not to work."""
+    return Release.OPERATOR if release is Release.FENCE and view.is_unfenceable(nodeid) else release
 
 
 def _disk_waits(

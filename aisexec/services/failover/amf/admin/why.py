@@ -1,4 +1,7 @@
-"""Explanations for `why`, derived from the table that the scheduler uses."""
+"""Explanations for `why`, derived from the table that the scheduler uses.
+
+What absent nodes hold up is the ledger's knowledge, so the caller adds the advice about them.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +37,6 @@ def why(table: Table, target: EntityRef, now: int) -> Iterator[str]:
         yield f"{cluster.groups[one.group].label} on {one.label}: {_describe_unit(table, one, now)}"
 
 
-def gone_hint(node: str) -> str:
-    """Return advice for the operator about an absent node that blocks services from starting."""
-    return f"{node} may still be running services. If it is powered off, run: aisctl node confirm-off {node}"
-
-
 def _why_nothing_moves(table: Table) -> Iterator[str]:
     if not table.may_assign:
         yield "No services start in this partition: it has no quorum, or another partition may run them."
@@ -46,7 +44,7 @@ def _why_nothing_moves(table: Table) -> Iterator[str]:
         away = [node.name for node in table.cluster.nodes if not table.nodes[node.nodeid].ready]
         yield f"The cluster is starting and is waiting for {', '.join(away) or 'its units'}."
         for name in (node.name for node in table.cluster.nodes if node.nodeid in table.absent_without_lease):
-            yield gone_hint(name)
+            yield f"{name} may still be running services."
     if 0 in table.maintenance:
         yield "The cluster is in maintenance: no services are started, stopped or moved."
 
@@ -71,11 +69,6 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
         if lost and table.may_assign:
             names = ", ".join(lost)
             yield f"It may still be running on {names} (node lost); failover waits until it has stopped."
-            if (
-                any(table.runs_without_lease(unit.nodeid) for unit in possibly_active)
-                or table.retained is not None
-            ):
-                yield f"If the node is powered off, allow the failover with: aisctl node confirm-off {names}"
         yield from _why_held_back(table, instance)
         unreported = [node.name for node in table.cluster.nodes if node.nodeid in table.unreported]
         if unreported and table.retained is not None and instance.number not in table.retained:
@@ -95,8 +88,6 @@ def _why_held_back(table: Table, instance: Instance) -> Iterator[str]:
     for nodeid in sorted(table.orphans.get(instance.number, ())):
         name = names.get(nodeid, f"node {nodeid}")
         yield f"It waits for {name}, which may still run it under an earlier amf.conf."
-        if nodeid not in table.present | table.mismatched and table.runs_without_lease(nodeid):
-            yield gone_hint(names.get(nodeid, str(nodeid)))
 
 
 def _describe_unit(table: Table, unit: Unit, now: int, instance: Instance | None = None) -> str:

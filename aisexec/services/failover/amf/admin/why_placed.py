@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.health.service import see_why, switch_on
+from aisexec.services.failover.amf.health.targets import clear_unit
 from aisexec.services.failover.amf.table.preferences import follower_problems, has_preferences, merit
 from aisexec.services.failover.amf.table.records import ACTIVE, Failback
 from aisexec.services.failover.amf.table.state import Table
@@ -13,14 +15,13 @@ from aisexec.services.failover.amf.table.state import Table
 def why_placed(table: Table, group: Group) -> Iterator[str]:
     """Yield the reasons why a service does or does not move by itself, with the operator's next step."""
     if not group.enabled:
-        yield "It is disabled. To start it, remove 'enabled = no' from amf.conf and reload."
+        yield f"It is disabled. {switch_on(table, group, group.label, 'to start it').text}"
         return
     units = [table.cluster.units[number] for number in group.units]
     for unit in units:
         state = table.units[unit.number]
         if state.has_failed and not _is_planned(table, unit):
-            command = f"aisctl service clear {group.label}/{unit.label}"
-            yield f"It has failed on {unit.label} and avoids that node. If it is fixed, run: {command}"
+            yield f"It has failed on {unit.label} and avoids that node. {clear_unit(table, unit).text}"
         if state.failback is not Failback.NONE:
             yield f"It fails back to {unit.label} once that node has been usable for {group.failback:g} s."
     if group.optional:
@@ -43,7 +44,7 @@ def _why_unit(table: Table, group: Group, unit: Unit) -> Iterator[str]:
         if problem:
             effect = "No usable node is better" if is_planned else f"It avoids {unit.label}"
             what = f"{follower.label} runs with it and cannot run on {unit.label} ({problem})"
-            yield f"{what}. {effect}; see: aisctl service why {follower.label}"
+            yield f"{what}. {effect}; {see_why(follower.label).clause}"
     names = ", ".join(table.cluster.groups[one].label for one in sorted(merit(table, unit).obstructs))
     is_chosen = table.units[unit.number].is_chosen
     if names and not is_planned:
@@ -52,4 +53,4 @@ def _why_unit(table: Table, group: Group, unit: Unit) -> Iterator[str]:
         yield f"It should stay apart from {names}, but no other node is better than {unit.label}."
     if is_chosen and (names or (group.failback is not None and unit.number != group.units[0])):
         text = f"An operator has moved it to {unit.label}, which overrules failback and prefer_apart"
-        yield f"{text}. To undo that: aisctl service move {group.label} NODE"
+        yield f"{text}. A move to another node undoes that."

@@ -1,4 +1,4 @@
-"""Explains why no replica is promoted, and what an operator can do about it."""
+"""Explains why no replica is promoted."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from aisexec.config.types.cluster import Group, Unit
 from aisexec.services.failover.amf.table.records import ACTIVE, Phase
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.steps import Act, Advice, act
 
 DATA_NOTES: Final[Mapping[DataState, str]] = {
     DataState.STALE: "its data is out of date",
@@ -32,7 +33,8 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
     units = [table.cluster.units[number] for number in group.units]
     behind = {nodeid for nodeid, one in statuses.items() if one.stored < record.version}
     if behind and any(one.role is ACTIVE for one in table.assignments[group.instances[0]].values()):
-        yield f"Its promotion is not yet stored on {_names(table, behind)}; check the state directory there."
+        advice = Advice.of(act(Act.REPAIR_DISK, *(_names(table, {one}) for one in sorted(behind))))
+        yield f"Its promotion is not yet stored on {_names(table, behind)}. {advice.text}"
     if not table.is_record_certain(group):
         awaited = record.contenders - table.present
         if not awaited and not table.may_assign:
@@ -50,13 +52,8 @@ def why_not_promoted(table: Table, group: Group) -> Iterator[str]:
     if not awaited:
         return
     yield f"No replica of {label} is promoted, because {problem}. Declaring a node gone does not change that."
-    yield f"To lose no data, bring {_names(table, awaited)} back into service."
-    spare = next((unit.node for unit in units if table.is_in_service(unit)), "")
-    if spare and table.may_assign:
-        yield (
-            f"Only if that is impossible, give up every write that {spare} lacks:"
-            f" aisctl service promote {label} {spare} --accept-data-loss"
-        )
+    if absent := [node.name for node in table.cluster.nodes if node.nodeid in awaited - table.present]:
+        yield Advice.of(act(Act.BRING_BACK, *absent, purpose="to lose no data")).text
 
 
 def _names(table: Table, nodes: Set[int]) -> str:

@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Final
+from collections.abc import Iterator
 
 from aisexec.config.types.cluster import Instance
+from aisexec.services.failover.amf.health.targets import repair_shortfall
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
 from aisexec.services.failover.amf.table.state import Table
-
-NEXT_STEPS: Final[Mapping[Shortfall, str]] = {
-    Shortfall.CHECK: "Fix what the node check reports on {}",
-    Shortfall.REQUIRED_CHECK: "Fix what the node check reports on {}",
-    Shortfall.LINK: "Check the cable, the switch port and `ip link` on {}",
-    Shortfall.NOT_INSTALLED: "Install or unmask the systemd unit on {}",
-}
 
 
 def why_unfit(table: Table, instance: Instance) -> Iterator[str]:
@@ -30,7 +23,7 @@ def why_unfit(table: Table, instance: Instance) -> Iterator[str]:
             if table.is_in_maintenance(unit.nodeid):
                 until = "during maintenance"
             yield f"It stays on {unit.label} {until}, although: {reason}"
-    for shortfall, step in NEXT_STEPS.items():
+    for shortfall in (Shortfall.CHECK, Shortfall.REQUIRED_CHECK, Shortfall.LINK, Shortfall.NOT_INSTALLED):
         names = [unit.label for unit in units if table.fitness.get(unit.number, FIT).shortfall is shortfall]
         if names:
-            yield f"{step.format(', '.join(names))}; the cluster notices the repair by itself."
+            yield f"{repair_shortfall(shortfall, *names).text} The cluster notices the repair by itself."

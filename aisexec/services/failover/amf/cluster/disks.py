@@ -80,6 +80,11 @@ class ExclusiveDisks:
         disk = self._disks.get(group.name)
         return disk is not None and disk.needs_proof and self._ledger.has_provider
 
+    @property
+    def hosts(self) -> Set[int]:
+        """The nodes that can have a disk whose takeover needs more than the ledger's release."""
+        return {one for disk in self._disks.values() if self.needs_proof(disk.group) for one in disk.hosts}
+
     def suspects(self, group: Group) -> list[int]:
         """Return the absent nodes for which a start of this group has to wait."""
         return self._unproven(group.name) if self.needs_proof(group) else []
@@ -193,7 +198,7 @@ class ExclusiveDisks:
     def _log_wait(self, group: Group, nodeid: int) -> None:
         name = self._ledger.fences.name_of(nodeid)
         text = f"Not starting {group.label}: {name} may still have its disk mounted"
-        self._context.log(LOG_WARNING, f"{text}; if it is powered off, run: aisctl node confirm-off {name}")
+        self._context.log(LOG_WARNING, f"{text}; {self._ledger.explain.way_out(nodeid).clause}")
 
     # Events.
 

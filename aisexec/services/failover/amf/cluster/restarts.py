@@ -9,6 +9,7 @@ from aisexec.services.corosync.watchdog.engine import SELF_FENCE_KEY
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.version import VERSION
+from aisexec_ipc.steps import Act, Advice, Step, aisctl
 
 INTERRUPTS: Final = "A restart of the daemon interrupts"
 """The beginning of the warning. The packages' scripts look for it in the status before an upgrade."""
@@ -27,7 +28,7 @@ def restart_obstacle(local: LocalUnits, takeover: Takeover, *, in_maintenance: b
         # Maintenance normally suspends the lease, so the services can outlast the daemon. Leaving them
         # running is safe even if a lease still applies, because the guard stops them when it expires.
         return ""
-    advice = "To keep them running, first run: aisctl maintenance on"
+    advice = Advice.of(aisctl("maintenance", "on", purpose="to keep them running")).text
     if local.host.context.map.text(SELF_FENCE_KEY) == "yes":
         return f"nothing would feed the watchdog of self_fence. {advice}"
     if not takeover.services_survive_daemon:
@@ -44,8 +45,15 @@ def restart_warnings(local: LocalUnits, takeover: Takeover, *, in_maintenance: b
     if local.is_busy and (obstacle := restart_obstacle(local, takeover, in_maintenance=in_maintenance)):
         yield f"{INTERRUPTS} the services on {name}, because {obstacle}."
     if (release := context.machine.programs.guard_release()) not in ("", VERSION):
-        yield (
-            f"The guard on {name} is still of release {release}, because it has kept the services running."
-            " To replace it, which moves or stops them, run: systemctl stop corosync;"
-            " systemctl start corosync"
+        advice = Advice.of(
+            Step(
+                Act.RUN,
+                argv=("systemctl", "stop", "corosync"),
+                purpose="to replace it, which moves or stops them",
+            ),
+            Step(Act.RUN, argv=("systemctl", "start", "corosync")),
         )
+        reason = (
+            f"The guard on {name} is still of release {release}, because it has kept the services running."
+        )
+        yield f"{reason} {advice.text}"

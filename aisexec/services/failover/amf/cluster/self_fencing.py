@@ -21,17 +21,20 @@ class SelfFencing:
         self._local = local
         self._takeover = takeover
         self._lease = lease.lease
-        self._has_guard_failed = False
         watchdog.condition = Condition(self._objection, self._is_harmless, takeover.set_reset_time)
 
     def after_guard_event(self, event: ProgramEvent) -> None:
         """Note whether a stop has failed and has not succeeded since."""
-        if isinstance(event, StopFailed) and not self._has_guard_failed:
-            text = f"The guard cannot stop all services, and keeps trying: {event.problem}"
-            self._local.host.context.log(LOG_ERR, text)
+        host = self._local.host
+        if isinstance(event, StopFailed) and host.guard_stop_failure is None:
+            host.context.log(
+                LOG_ERR, f"The guard cannot stop all services, and keeps trying: {event.problem}"
+            )
         if isinstance(event, StopFailed | Clean):
-            self._has_guard_failed = isinstance(event, StopFailed)
-        self._takeover.has_failed_stop = self._has_guard_failed or bool(self._local.neighbours.unstoppable)
+            host.guard_stop_failure = event.problem if isinstance(event, StopFailed) else None
+            self._local.report_troubles()
+        has_guard_failed = host.guard_stop_failure is not None
+        self._takeover.has_failed_stop = has_guard_failed or bool(self._local.neighbours.unstoppable)
 
     def _is_harmless(self) -> bool:
         """Return True if nothing runs here that another node may take over."""

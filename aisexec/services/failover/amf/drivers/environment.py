@@ -56,6 +56,8 @@ class Host:
 
     This node is allowed to promote its replicas of these groups.
     """
+    guard_stop_failure: str | None = None
+    """Why the guard cannot stop all services, while it keeps trying. The text names the components."""
     unfencing_problem: str = ""
     """The reason why this node cannot unfence itself, or an empty string.
 

@@ -3,5 +3,6 @@
 view                    what this node knows: the table, and the ledger's answers
 service, targets        the state of a service, and the nodes that could take it over
 nodes                   the state of a node
+problems                what the cluster waits for, apart from any one service or node
 observer                builds a view from the running services; the entry point for the rest of the daemon
 """

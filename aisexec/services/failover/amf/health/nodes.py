@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.services.failover.amf.health.view import Absence, View, confirm_off_step
+from aisexec.services.failover.amf.health.view import Absence, View
 from aisexec.services.fencing.messages import Departure
 from aisexec_ipc.health import NodeHealth, NodeState, Release, abbreviate
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.steps import NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl, configure, repair_fence
 
 NOT_JOINED: Final = "It has not joined since this node's daemon started"
+REMOVED: Final = "It has been removed from the nodelist"
+
+SAME_DEFINITIONS: Final = configure("give all nodes the same amf.conf with `aisctl config apply`")
 
 _DEPARTURES: Final = {
     Departure.LEFT: "It has left cleanly.",
@@ -24,59 +28,76 @@ def node_health(view: View, nodeid: int) -> NodeHealth:
     if nodeid in view.absences:
         return _of_absent_node(view, nodeid, view.absences[nodeid])
     table, name = view.table, view.names[nodeid]
-    state, reason, step = NodeState.ONLINE, "", ""
+    state, reason, advice = NodeState.ONLINE, "", NO_ADVICE
     if table.is_in_maintenance(nodeid):
         state, reason = NodeState.MAINTENANCE, "Nothing is started, stopped or moved on it."
-        step = maintenance_step(view, nodeid)
+        advice = end_maintenance(view, nodeid)
     elif (Entity.NODE, nodeid) in table.admin:
         state, reason = NodeState.STANDBY, "An operator has barred it from running services."
-        step = f"To use it again, run: aisctl node unstandby {name}"
-    fault = table.nodes[nodeid].fault if nodeid in table.nodes else ""
+        advice = Advice.of(aisctl("node", "unstandby", name, purpose="to use it again"))
+    if fault := table.nodes[nodeid].fault if nodeid in table.nodes else "":
+        reason, advice = f"It has failed and gets no services: {fault}.", clear_node(name)
+    if not view.accepts_commands:
+        advice = NO_ADVICE
     if nodeid in table.mismatched:
-        reason = "Its amf.conf differs from the cluster's, so it runs no services."
-        step = "Give all nodes the same amf.conf with: aisctl config apply FILE"
-    elif fault:
-        reason = f"It has failed and gets no services: {fault}."
-        step = f"Remove the cause, and run: aisctl node clear {name}"
+        reason, advice = "Its amf.conf differs from the cluster's, so it runs no services.", SAME_DEFINITIONS
     has_fault, tests = bool(fault) or nodeid in table.mismatched, view.fence_tests(nodeid)
     if tests is not None:
         what = "It cannot be fenced" if tests.is_fatal else "A test of its fence devices fails"
-        reason, step = f"{reason} {what}: {tests.problems}.".lstrip(), f"{step} {fence_step(name)}".lstrip()
+        reason = f"{reason} {what}: {tests.problems}.".lstrip()
+        advice = Advice.of(*repair_fence(name).steps, *advice.steps) if has_fault else repair_fence(name)
     is_fatal = tests is not None and tests.is_fatal
     lacks_fence = is_fatal and (view.requires_fence or view.release_of(nodeid) is Release.FENCE)
-    return NodeHealth(name, nodeid, state, reason, step, has_fault=has_fault, lacks_fence=lacks_fence)
+    return NodeHealth(
+        name, nodeid, state, reason, has_fault=has_fault, lacks_fence=lacks_fence, advice=advice
+    )
 
 
-def fence_step(name: str) -> str:
-    """Return the advice for a node whose fence device fails its test."""
-    return f"Repair the fence device or its settings, and run: aisctl node fence-test {name}"
+def clear_node(name: str) -> Advice:
+    """Return the advice for a node that has failed."""
+    return Advice.of(act(Act.REMOVE_CAUSE, name), aisctl("node", "clear", name))
 
 
-def maintenance_step(view: View, nodeid: int) -> str:
+def end_maintenance(view: View, nodeid: int) -> Advice:
     """Return the advice for a node that is in maintenance."""
-    scope = "" if 0 in view.table.maintenance else f" {view.names[nodeid]}"
-    return f"When the work is done, run: aisctl maintenance off{scope}"
+    scope = () if 0 in view.table.maintenance else (view.names[nodeid],)
+    return Advice.of(aisctl("maintenance", "off", *scope, given=Condition(Fact.WORK_DONE, scope)))
 
 
 def _of_absent_node(view: View, nodeid: int, absence: Absence) -> NodeHealth:
-    name, risky = view.names[nodeid], False
-    state, step = NodeState.LOST, f"Check the power, the network and the daemon of {name}."
-    silence = "It does not answer" if absence.has_joined else NOT_JOINED
+    name, state, advice = view.names[nodeid], NodeState.LOST, view.bring_back([nodeid])
+    silence = "It does not answer" if view.quorate else "It cannot be reached from this node"
+    silence = REMOVED if absence.is_removed else silence if absence.has_joined else NOT_JOINED
     if not view.quorate:
-        silence = "It cannot be reached from this node" if absence.has_joined else NOT_JOINED
         state, reason = NodeState.UNKNOWN, f"{silence}, and may be running services."
-    elif absence.is_off:
-        state, step = NodeState.OFF, f"Start {name} or its daemon."
-        reason = _DEPARTURES[absence.departure]
     elif absence.awaited:
         reason = f"{silence}, and may be running services. A takeover waits for {absence.awaited}."
-        if risky := absence.release is not Release.TIME:
-            step = confirm_off_step(name)
+        advice = advice | absence.advice
     elif absence.disks:
         reason = f"{silence}, and may still have the disk of {abbreviate(absence.disks)} mounted."
-        step, risky = confirm_off_step(name), True
+        advice = view.way_out(nodeid)
+    elif absence.is_removed:
+        reason, advice = f"{silence}, and may still hold locks or durable state.", view.way_out(nodeid)
+    else:
+        return _of_released_node(view, nodeid, absence, silence)
+    return NodeHealth(name, nodeid, state, reason, since=absence.since, advice=advice)
+
+
+def _of_released_node(view: View, nodeid: int, absence: Absence, silence: str) -> NodeHealth:
+    name, state, advice = view.names[nodeid], NodeState.LOST, view.bring_back([nodeid])
+    if absence.is_off:
+        state, reason, advice = NodeState.OFF, _DEPARTURES[absence.departure], Advice.of(act(Act.START, name))
     elif view.may_run_twice:
         reason = f"{silence}. If it is only cut off, it runs the services too (split brain)."
     else:
         reason = f"{silence}, and holds no services."
-    return NodeHealth(name, nodeid, state, reason, step, risky, absence.since)
+    tests, later = view.fence_tests(nodeid), "If the other nodes lose quorum or restart, services wait until"
+    lacks_fence = tests is not None and tests.is_fatal and absence.later_release is Release.FENCE
+    if tests is not None and lacks_fence:
+        reason += f" {later} it is fenced again, but it cannot be fenced: {tests.problems}."
+        advice |= repair_fence(name)
+    elif absence.later_release is Release.OPERATOR:
+        reason += f" {later} it returns or is confirmed off."
+    return NodeHealth(
+        name, nodeid, state, reason, since=absence.since, lacks_fence=lacks_fence, advice=advice
+    )

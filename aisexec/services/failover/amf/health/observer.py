@@ -17,6 +17,7 @@ from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.health.nodes import node_health
+from aisexec.services.failover.amf.health.problems import problems, stuck_members
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.state_disks import disk_problems
 from aisexec.services.failover.amf.health.view import Absence, Here, View
@@ -26,6 +27,7 @@ from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 from aisexec_ipc.state_keys import DISK_KEY
+from aisexec_ipc.steps import WAIT, Act, Advice, act
 
 WARNING_KEYS: Final = (WARNING_KEY, POLICY_WARNING_KEY)
 
@@ -71,18 +73,17 @@ class Observer:
             tuple(service_health(view, instance) for instance in instances),
             self._durable_health(view),
             tuple(self._warnings(view)),
-            tuple(disk_problems(self._disks.faults, view.names)),
+            (*problems(view, self._ledger), *disk_problems(self._disks.faults, view.names)),
         )
 
     def view(self) -> View:
         """Return what this node knows now."""
         context, ledger, status = self._context, self._ledger, self._status
         members = {context.nodeid, *context.members}
-        nodes = {*context.options.addresses, *status.table.nodes, *members}
-        # Without a nodelist, the daemon learns of nodes as they join. After it has restarted, only the ledger
-        # still knows of those that are absent.
+        # The ledger may wait for a node that has been removed, or that only an earlier daemon had learned of.
+        nodes = {*context.options.addresses, *status.table.nodes, *members, *ledger.explain.missed()}
         if context.options.learns_nodes:
-            nodes |= {*context.options.learned, *ledger.decision.awaited(Use.ALL)} - {0}
+            nodes |= {*context.options.learned} - {0}
         names = {nodeid: ledger.fences.name_of(nodeid) for nodeid in nodes}
         names |= {node.nodeid: node.name for node in status.table.cluster.nodes}
         is_synchronised = status.synchronised and not self.is_ring_lost
@@ -104,11 +105,17 @@ class Observer:
             here=self._here,
             votes=self._quorum.member_votes(),
             fence_tests=cache(ledger.fences.failed_tests),
+            is_unfenceable=cache(ledger.fences.is_failing),
             release_of=self.release_of,
             requires_fence=ledger.decision.requires_fence,
             disk_suspects=self._takeover.disks.suspects,
             disk_release_of=self.disk_release_of,
             old_guards=self._old_guards.nodes_with,
+            stuck=stuck_members(status, ledger),
+            way_out=ledger.explain.way_out,
+            unadmitted={
+                one: ledger.explain.describe_admission(one).advice for one in ledger.explain.unadmitted()
+            },
         )
 
     def _here(self, group: int) -> Here:
@@ -153,7 +160,22 @@ class Observer:
         fences = self._ledger.fences
         departure, has_joined = fences.monitor.departures.get(nodeid), fences.has_joined(nodeid)
         disks = tuple(group.label for one, group in self._takeover.disks.suspected() if one == nodeid)
-        return self._wait_for(nodeid)._replace(departure=departure, has_joined=has_joined, disks=disks)
+        return self._wait_for(nodeid)._replace(
+            departure=departure,
+            has_joined=has_joined,
+            disks=disks,
+            is_removed=self._ledger.explain.is_removed(nodeid),
+            later_release=self._later_release(nodeid),
+        )
+
+    def _later_release(self, nodeid: int) -> Release:
+        """Return what services wait for again if the members lose their majority while a node is absent."""
+        ledger, table = self._ledger, self._status.table
+        release = ledger.explain.release_in_fresh_term(nodeid)
+        if nodeid not in self._takeover.disks.hosts:
+            return release
+        may_fence = ledger.fences.with_device([nodeid]) and not table.is_in_maintenance(nodeid)
+        return max(release, Release.FENCE if may_fence else Release.OPERATOR)
 
     def _wait_for(self, nodeid: int) -> Absence:
         ledger, since = self._ledger, self.lost_since(nodeid)
@@ -163,29 +185,35 @@ class Observer:
         if is_off or self._takeover.is_released(nodeid):
             return Absence(since, is_off)
         release = self.release_of(nodeid)
-        # The ledger's text may end with advice. It is cut off here, because the health model gives advice
-        # separately, as the next step.
-        awaited = ledger.explain.describe_wait(nodeid, Use.SERVICES).partition("; if ")[0]
-        return Absence(since, False, "an operator" if release is Release.OPERATOR else awaited, release)
+        if release is Release.OPERATOR:
+            return Absence(since, False, "an operator", release, advice=ledger.explain.way_out(nodeid))
+        awaited, advice = ledger.explain.describe_wait(nodeid, Use.SERVICES)
+        return Absence(since, False, awaited, release, advice=advice)
 
     def _durable_health(self, view: View) -> DurableHealth:
         durable, keys = self._durable, self._context.map
         if durable is None:
             return DurableHealth(Health.STOPPED, "Durable state is off, because there is no quorum provider.")
         if not view.is_synchronised and view.quorate:
-            return DurableHealth(Health.UNKNOWN, "The membership is changing.", "Ask again in a few seconds.")
+            return DurableHealth(Health.UNKNOWN, "The membership is changing.", advice=WAIT)
         (awaited, lost), disk_error = durable.reported_wait, keys.text(DISK_KEY)
         if durable.is_unavailable and self._context.quorate and not (awaited or lost or disk_error):
             reason = "The members have not yet agreed on durable state."
-            return DurableHealth(Health.UNKNOWN, reason, "If this lasts, see the daemon's log.")
+            return DurableHealth(Health.UNKNOWN, reason, advice=WAIT | Advice.of(act(Act.READ_LOG)))
         is_open = durable.accepts_changes if durable.is_writable else not durable.is_unavailable
-        return durable_health(awaited, disk_error, quorate=self._context.quorate, is_open=is_open, lost=lost)
+        return durable_health(
+            awaited,
+            disk_error,
+            quorate=self._context.quorate,
+            is_open=is_open,
+            lost=lost,
+            others=[view.names[one] for one in sorted(self._context.members) if one != view.nodeid],
+            describe=self._ledger.explain.describe_durable_wait,
+        )
 
     def _warnings(self, view: View) -> Iterator[str]:
         yield from filter(None, map(self._context.map.text, WARNING_KEYS))
         table, ledger = view.table, self._ledger
-        if advice := ledger.explain.confirm_off_advice():
-            yield advice
         if view.is_synchronised:
             in_maintenance = table.is_in_maintenance(view.nodeid)
             yield from restart_warnings(self._local, self._takeover, in_maintenance=in_maintenance)

@@ -7,23 +7,48 @@ from typing import Final
 
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
-from aisexec.services.failover.amf.health.nodes import fence_step, maintenance_step
-from aisexec.services.failover.amf.health.targets import NO_VOTE, reachable, remedy, takeover_problem
-from aisexec.services.failover.amf.health.view import Verdict, View, confirm_off_step, device_step
+from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
+from aisexec.services.failover.amf.health.targets import (
+    NO_VOTE,
+    clear_unit,
+    reachable,
+    remedy,
+    repair_shortfall,
+    takeover_problem,
+)
+from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 from aisexec_ipc.layouts.amf import Entity, Presence
+from aisexec_ipc.steps import (
+    NO_ADVICE,
+    WAIT,
+    Act,
+    Advice,
+    Condition,
+    Fact,
+    Step,
+    act,
+    aisctl,
+    configure,
+    look,
+    repair_fence,
+)
 
-NOT_BY_HAND: Final = "Do not start it by hand."
-SEE_WHY: Final = "See: aisctl service why"
+NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
 
 
 def service_health(view: View, instance: Instance) -> ServiceHealth:
     """Return the health of a service."""
     return _Service(view, instance).health()
+
+
+def see_why(service: str) -> Advice:
+    """Return the advice to ask for the details about a service."""
+    return look("service", "why", service)
 
 
 def _seconds(nanoseconds: Iterable[int]) -> float | None:
@@ -42,6 +67,18 @@ def _is_switched_off(table: Table, group: Group, instances: Iterable[int]) -> bo
     )
 
 
+def switch_on(table: Table, group: Group, name: str, purpose: str) -> Advice:
+    """Return the advice for a service of `group` that amf.conf or an operator has stopped."""
+    admin = table.admin
+    if not group.enabled:
+        return configure("remove 'enabled = no' from amf.conf and reload", purpose)
+    if (Entity.CLUSTER, 0) in admin:
+        name = "--all"
+    elif all((Entity.UNIT, one) in admin for one in group.units):
+        name = f"{group.label}/{table.cluster.units[group.units[0]].label}"
+    return Advice.of(aisctl("service", "start", name, purpose=purpose))
+
+
 class _Service:
     """The rules that decide the health of one service, and the facts that several of those rules use."""
 
@@ -56,7 +93,7 @@ class _Service:
         """The units that are on ring members and might be active for the service."""
         confirmed = table.actives(instance.number)
         self.active = [unit for unit in self.holders if unit.number in confirmed]
-        self.why = f"{SEE_WHY} {instance.label}"
+        self.why = see_why(instance.label)
 
     def _may_be_active(self, unit: Unit) -> bool:
         return unit.number in self.assignments and self.assignments[unit.number].may_be_active
@@ -65,11 +102,13 @@ class _Service:
         view, name = self.view, self.instance.label
         if verdict := self._out_of_sight():
             here = (view.names[view.nodeid],) * view.runs_here(self.group.number)
-            state, reason, step, risky, since, in_transition = verdict
-            return ServiceHealth(name, state, reason, step, risky, since, here, (), in_transition)
+            state, reason, advice, since, in_transition = verdict
+            return ServiceHealth(
+                name, state, reason, since=since, active=here, in_transition=in_transition, advice=advice
+            )
         spares = [unit for unit in self.units if unit not in self.active]
         problems = {unit.number: takeover_problem(view, unit) for unit in spares}
-        state, reason, step, risky, since, in_transition = (
+        state, reason, advice, since, in_transition = (
             self._runs_twice()
             or self._cannot_stop()
             or self._awaits_disk()
@@ -88,7 +127,7 @@ class _Service:
         ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
         standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
         places = self._nodes(filter(self._is_reported_running, self.active)), self._nodes(standby)
-        return ServiceHealth(name, state, reason, step, risky, since, *places, in_transition)
+        return ServiceHealth(name, state, reason, "", False, since, *places, in_transition, advice=advice)
 
     def _is_reported_running(self, unit: Unit) -> bool:
         trouble = self.table.troubles.get(unit.number)
@@ -111,21 +150,32 @@ class _Service:
         view, table = self.view, self.table
         if not view.is_synchronised:
             reason = "The membership is changing."
-            return Verdict(Health.UNKNOWN, reason, "Ask again in a few seconds.", in_transition=True)
+            return Verdict(Health.UNKNOWN, reason, WAIT, in_transition=True)
         if not view.participates:
             reason = "This node's amf.conf differs from the cluster's, so it does not know what runs."
-            return Verdict(Health.UNKNOWN, reason, f"{NOT_BY_HAND} Run aisctl status on another node.")
+            elsewhere = look("status", on=[view.names[one] for one in sorted(table.present)])
+            return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | SAME_DEFINITIONS | elsewhere)
         if not view.quorate:
             others = view.named(view.absences) or "the other nodes"
             here = view.here(self.group.number).words
             reason = f"This node has no quorum. The service {here}; its state on {others} is unknown."
-            step = f"{NOT_BY_HAND} Run aisctl status on {others}, or reconnect this node."
+            listed = [view.names[nodeid] for nodeid, one in view.absences.items() if not one.is_removed]
+            step = (
+                NOT_BY_HAND
+                | view.bring_back(view.absences)
+                | (look("status", on=listed) if listed else NO_ADVICE)
+            )
             if view.nodeid in view.votes.without_device:
                 reason += " The quorum device does not vote for this node."
             return Verdict(Health.UNKNOWN, reason, step, since=self._lost_since(view.absences))
+        if not table.may_assign and view.stuck:
+            what, advice = next(iter(view.stuck.values()))
+            reason = f"No service starts or moves: waiting for {what}."
+            return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | advice)
         if not table.may_assign:
             reason = "The members are finding out what runs."
-            return self._awaits(view.absences) or Verdict(Health.UNKNOWN, reason, in_transition=True)
+            verdict = self._awaits(view.absences)
+            return verdict or Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | WAIT, in_transition=True)
         return None
 
     def _awaits(self, nodes: Iterable[int]) -> Verdict | None:
@@ -150,10 +200,8 @@ class _Service:
         else:
             state = Health.FAILED
             reason = f"It is not running: {self.view.named(awaited)} may still run services. Its start waits"
-        risky = release is not Release.TIME
-        step = f"{NOT_BY_HAND} {confirm_off_step(self.view.names[slowest])}" if risky else NOT_BY_HAND
-        since = self._lost_since(awaited)
-        return Verdict(state, f"{reason} for {what}.", step, risky, since, release is not Release.OPERATOR)
+        advice, since = NOT_BY_HAND | absences[slowest].advice, self._lost_since(awaited)
+        return Verdict(state, f"{reason} for {what}.", advice, since, release is not Release.OPERATOR)
 
     def _awaits_disk(self) -> Verdict | None:
         """Return the verdict for a service that an absent node's disk holds up for longer than its lease."""
@@ -174,8 +222,9 @@ class _Service:
             state, reason = Health.FAILED, "It is not running"
         cause = f"{view.named(nodes)} may still have its disk mounted"
         reason = f"{reason}. Its start waits for {what}, because {cause}."
-        step = f"{NOT_BY_HAND} {confirm_off_step(name)}"
-        return Verdict(state, reason, step, True, self._lost_since(nodes), not is_manual)
+        return Verdict(
+            state, reason, NOT_BY_HAND | view.way_out(slowest), self._lost_since(nodes), not is_manual
+        )
 
     def _on_lost_node(self) -> Verdict | None:
         if self.active:
@@ -195,7 +244,7 @@ class _Service:
             # All of `nodes` are absent and released, so the service is known not to run. It cannot start yet,
             # because some other absent node has not been released.
             return self._stopped_on_purpose() or verdict
-        return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND, in_transition=True)
+        return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | WAIT, in_transition=True)
 
     # Services that do not work.
 
@@ -204,43 +253,45 @@ class _Service:
             return None
         reason = f"It may be running twice, on {self._where(self.holders)}, which can corrupt its data."
         planned = self.table.plan[self.instance.number]
-        extra = self._where(unit for unit in self.holders if planned.get(unit.number) is not ACTIVE)
-        return Verdict(Health.FAILED, reason, f"Stop it by hand on {extra or 'all nodes but one'}.")
+        extra = [unit for unit in self.holders if planned.get(unit.number) is not ACTIVE] or self.holders[1:]
+        step = act(Act.STOP_BY_HAND, *(unit.label for unit in extra), subject=self.instance.label)
+        return Verdict(Health.FAILED, reason, Advice.of(step))
 
     def _cannot_stop(self) -> Verdict | None:
         for unit in self.present:
             state = self.table.units[unit.number]
             if state.presence is Presence.TERMINATION_FAILED:
                 is_served = any(other is not unit for other in self.active)
-                step = f"Remove the cause on {unit.label}; the stop is retried."
-                reason = f"On {unit.label}, {state.note or 'it cannot be stopped'}."
+                step = Advice.of(act(Act.REMOVE_CAUSE, unit.label))
+                reason = f"On {unit.label}, {state.note or 'it cannot be stopped'}. The stop is retried."
                 health = Health.DEGRADED if is_served else Health.FAILED
                 return Verdict(health, reason, step, since=_seconds([state.since]))
             if (trouble := self.table.troubles.get(unit.number)) and trouble.holds_up_stop:
                 health = Health.DEGRADED if any(one is not unit for one in self.active) else Health.FAILED
-                step = f"End that use on {unit.label}. After the stop timeout, a disk's users are killed."
-                reason = f"On {unit.label}, {trouble.reason}."
-                return Verdict(health, reason, step, False, _seconds([trouble.since]), True)
+                step = Advice.of(act(Act.REMOVE_CAUSE, unit.label, subject="end that use"))
+                reason = (
+                    f"On {unit.label}, {trouble.reason}. After the stop timeout, a disk's users are killed."
+                )
+                return Verdict(health, reason, step, _seconds([trouble.since]), True)
         return None
 
     def _stopped_on_purpose(self) -> Verdict | None:
-        table, group, name = self.table, self.group, self.instance.label
-        if not group.enabled:
-            reason, step = "It is disabled in amf.conf.", "To start it, remove 'enabled = no' from amf.conf."
-        elif _is_switched_off(table, group, [self.instance.number]):
-            entity = "--all" if (Entity.CLUSTER, 0) in table.admin else name
-            reason, step = "An operator has stopped it.", f"To start it, run: aisctl service start {entity}"
+        table, group = self.table, self.group
+        if _is_switched_off(table, group, [self.instance.number]):
+            reason = "An operator has stopped it." if group.enabled else "It is disabled in amf.conf."
+            step = switch_on(table, group, self.instance.label, "to start it")
         else:
             needed = () if self.active else reachable(table, group, lambda one: one.beside + one.needs)
             off = next((one for one in needed if _is_switched_off(table, one, one.instances)), None)
             if off is None:
                 return None
-            reason, step = f"It needs {off.label}, which is stopped on purpose.", f"Start {off.label}."
+            reason = f"It needs {off.label}, which is stopped on purpose."
+            step = switch_on(table, off, off.label, f"to start {off.label}")
         if not self.holders:
             return Verdict(Health.STOPPED, reason, step)
         reason = f"{reason} It has not yet stopped on {self._where(self.holders)}."
         held = next((unit.nodeid for unit in self.holders if table.is_in_maintenance(unit.nodeid)), None)
-        step = maintenance_step(self.view, held) if held else ""
+        step = end_maintenance(self.view, held) if held else WAIT
         return Verdict(Health.DEGRADED, reason, step, in_transition=not held)
 
     def _not_running(self) -> Verdict | None:
@@ -250,18 +301,19 @@ class _Service:
         since = _seconds(table.units[unit.number].since for unit in self.present)
         if paused := [unit.nodeid for unit in self.holders if table.is_in_maintenance(unit.nodeid)]:
             reason = f"Maintenance has interrupted its start or stop on {self._where(self.holders)}."
-            return Verdict(Health.FAILED, reason, maintenance_step(self.view, paused[0] or self.view.nodeid))
+            return Verdict(Health.FAILED, reason, end_maintenance(self.view, paused[0] or self.view.nodeid))
         if self.holders and self.holders[0].nodeid in self.view.votes.without_quorum:
-            where = self.holders[0].label
-            return Verdict(Health.FAILED, f"It cannot run on {where}: {NO_VOTE}.", device_step(where))
+            where, step = self.holders[0].label, self.view.repair_vote([self.holders[0].nodeid])
+            return Verdict(Health.FAILED, f"It cannot run on {where}: {NO_VOTE}.", step)
         if self.holders:
             return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
         if table.phase is not Phase.WORKING:
-            return Verdict(Health.FAILED, "It is not running: the cluster is starting.", in_transition=True)
+            return Verdict(
+                Health.FAILED, "It is not running: the cluster is starting.", WAIT, in_transition=True
+            )
         if missing := table.missing_dependencies(group):
             reason = f"It is not running: it starts after {abbreviate(missing)}."
-            step = f"Find out why with: aisctl service why {missing[0]}"
-            return Verdict(Health.FAILED, reason, step, since=since)
+            return Verdict(Health.FAILED, reason, see_why(missing[0]), since=since)
         if verdict := self._lacks_data():
             return verdict
         obstacles = {unit.number: next(table.obstacles(unit), "") for unit in self.units}
@@ -272,7 +324,7 @@ class _Service:
             if not table.permits(self.instance.number) and (verdict := self._awaits(table.nodes_of(group))):
                 return verdict
             what = "no replica has been promoted" if self.units[0].replica else "no node has been assigned"
-            return Verdict(Health.FAILED, f"It is not running: {what} yet.", self.why, False, since, True)
+            return Verdict(Health.FAILED, f"It is not running: {what} yet.", self.why, since, True)
         reason = f"It is not running, and no node can run it ({self._listed(self.units, obstacles)})."
         return Verdict(Health.FAILED, reason, remedy(self.view, self.units) or self.why, since=since)
 
@@ -294,13 +346,14 @@ class _Service:
             awaited = frozenset() if any(one.nodeid in record.current for one in usable) else record.current
         if not awaited or not usable:
             return None
-        names, spare = self.view.named(awaited), usable[0].node
-        step = (
-            f"Bring {names} back into service. Only if that is impossible, lose the data that {spare} lacks:"
-            f" aisctl service promote {group.label} {spare} --accept-data-loss"
+        view = self.view
+        given = Condition(Fact.DATA_LOST, tuple(view.named([one]) for one in sorted(awaited)))
+        promote = aisctl(
+            "service", "promote", group.label, usable[0].node, "--accept-data-loss", given=given, risky=True
         )
-        reason = f"No replica is promoted, because {names} may have newer data."
-        return Verdict(Health.FAILED, reason, step, may_lose_data=True, since=self._lost_since(awaited))
+        advice = remedy(view, (unit for unit in self.units if unit.nodeid in awaited)) | Advice.of(promote)
+        reason = f"No replica is promoted, because {view.named(awaited)} may have newer data."
+        return Verdict(Health.FAILED, reason, advice, self._lost_since(awaited))
 
     def _broken(self) -> Verdict | None:
         """Return the verdict if an active unit does not work.
@@ -317,21 +370,21 @@ class _Service:
         state, trouble = table.units[unit.number], table.troubles.get(unit.number)
         if trouble is not None and trouble.is_unknown:
             reason = f"It may be running on {unit.label}, where {trouble.reason}."
-            step = f"{NOT_BY_HAND} If this lasts, see the daemon's log on {unit.label}."
-            return Verdict(Health.UNKNOWN, reason, step, False, _seconds([trouble.since]), True)
+            step = NOT_BY_HAND | WAIT | Advice.of(act(Act.READ_LOG, unit.label))
+            return Verdict(Health.UNKNOWN, reason, step, _seconds([trouble.since]), True)
         if trouble is not None and trouble.has_failed and table.is_in_maintenance(unit.nodeid):
             reason = f"On {unit.label}, {trouble.reason}. Maintenance suspends its restart and its check."
-            step = maintenance_step(self.view, unit.nodeid or self.view.nodeid)
+            step = end_maintenance(self.view, unit.nodeid or self.view.nodeid)
             return Verdict(Health.FAILED, reason, step, since=_seconds([trouble.since]))
         if state.presence is Presence.RESTARTING:
             reason = f"On {unit.label}: {state.note or 'restarting'}."
-            return Verdict(Health.FAILED, reason, self.why, False, _seconds([state.since]), True)
+            return Verdict(Health.FAILED, reason, self.why, _seconds([state.since]), True)
         if trouble is not None and trouble.has_failed:
             reason = f"On {unit.label}, {trouble.reason}."
-            return Verdict(Health.FAILED, reason, self.why, False, _seconds([trouble.since]), True)
+            return Verdict(Health.FAILED, reason, self.why, _seconds([trouble.since]), True)
         if (fitness := table.fitness.get(unit.number, FIT)).shortfall is Shortfall.LINK:
             reason = f"Its virtual IP on {unit.label} is unreachable: {fitness.reason}."
-            return Verdict(Health.FAILED, reason, f"Check the cable and the switch port of {unit.label}.")
+            return Verdict(Health.FAILED, reason, repair_shortfall(Shortfall.LINK, unit.label))
         return None
 
     # Services that work.
@@ -342,9 +395,10 @@ class _Service:
                 f"On {name}, a guard from before release 1.6.0 holds its mount. When the lease expires, that"
                 " guard can shut down the wrong file system."
             )
-            step = (
-                f"Move the services off {name} and restart its daemon: aisctl node standby {name};"
-                f" systemctl restart corosync (on {name}); aisctl node unstandby {name}"
+            step = Advice.of(
+                aisctl("node", "standby", name, purpose="to replace that guard"),
+                Step(Act.RUN, (name,), argv=("systemctl", "restart", "corosync")),
+                aisctl("node", "unstandby", name),
             )
             return Verdict(Health.DEGRADED, reason, step)
         return None
@@ -353,31 +407,34 @@ class _Service:
         view, table = self.view, self.table
         for unit in self.active:
             if unit.nodeid in view.votes.without_quorum:
-                return Verdict(Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", device_step(unit.label))
+                return Verdict(
+                    Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", view.repair_vote([unit.nodeid])
+                )
             if trouble := table.troubles.get(unit.number):
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
             if reason := table.fitness.get(unit.number, FIT).reason:
-                step = f"Fix what the check reports on {unit.label}."
+                step = repair_shortfall(table.fitness[unit.number].shortfall, unit.label)
                 return Verdict(Health.DEGRADED, f"It runs on {unit.label}, where {reason}.", step)
             if table.is_in_maintenance(unit.nodeid):
                 reason = f"{unit.label} is in maintenance, so the service is neither restarted nor moved."
-                return Verdict(Health.DEGRADED, reason, maintenance_step(view, unit.nodeid or view.nodeid))
+                return Verdict(Health.DEGRADED, reason, end_maintenance(view, unit.nodeid or view.nodeid))
         step = remedy(view, spares) or self.why
         if len(self.active) < (wanted := self._copies()):
             return Verdict(Health.DEGRADED, f"It runs on {len(self.active)} of {wanted} nodes.", step)
         if not spares and len(self.active) == 1:
             reason = "It has no failover target: amf.conf gives it only one node."
-            return Verdict(Health.DEGRADED, reason, "Add another node to its 'nodes' in amf.conf.")
+            return Verdict(Health.DEGRADED, reason, configure("add another node to its 'nodes' in amf.conf"))
         if len(self.active) == 1 and all(problems.values()):
             reason = f"It has no failover target ({self._listed(spares, problems)})."
             return Verdict(Health.DEGRADED, reason, step)
         if needed := [unit for unit in self.active if unit.nodeid and not view.survives(unit.nodeid)]:
             reason = f"It cannot fail over: without {needed[0].label}, the other nodes would have no quorum."
-            if unvoted := view.named(view.votes.without_device - {needed[0].nodeid}):
-                reason += f" The quorum device does not vote for {unvoted}."
-                return Verdict(Health.DEGRADED, reason, device_step(unvoted))
-            step = "Add a third vote, or see 'Two servers' in the manual."
-            step = f"Bring {view.named(view.absences)} back into the cluster." if view.absences else step
+            if unvoted := view.votes.without_device - {needed[0].nodeid}:
+                reason += f" The quorum device does not vote for {view.named(unvoted)}."
+                return Verdict(Health.DEGRADED, reason, view.repair_vote(unvoted))
+            step = view.bring_back(view.absences) or configure(
+                "add a third vote ('Two servers' in the manual)"
+            )
             return Verdict(Health.DEGRADED, reason, step)
         return None
 
@@ -391,23 +448,27 @@ class _Service:
                     f"It does not fail over if {name} is lost, because no fence device or watchdog would take"
                     f" its disk from {name}."
                 )
-                return Verdict(Health.DEGRADED, reason, f"{DISK_REMEDY}.")
+                return Verdict(Health.DEGRADED, reason, configure(DISK_REMEDY[0].lower() + DISK_REMEDY[1:]))
             releases = view.release_of(nodeid), disk_release
             if tests is not None and tests.is_fatal and Release.FENCE in releases:
                 reason = f"It cannot fail over safely, because {name} cannot be fenced: {tests.problems}."
-                return Verdict(Health.DEGRADED, reason, fence_step(name))
+                return Verdict(Health.DEGRADED, reason, repair_fence(name))
         return None
 
     def _impaired(self) -> Verdict | None:
         view, table = self.view, self.table
         if view.may_run_twice and (absent := table.nodes_of(self.group) & view.absences.keys()):
-            cut_off = view.named(one for one in absent if not view.absences[one].is_off)
+            cut_off = [one for one in absent if not view.absences[one].is_off]
             if cut_off and has_single_active(self.group):
-                reason = f"If {cut_off} is only cut off, the service runs there too (split brain)."
-                return Verdict(Health.DEGRADED, reason, f"Check whether {cut_off} is running.")
+                reason = (
+                    f"If {view.named(cut_off)} is only cut off, the service runs there too (split brain)."
+                )
+                return Verdict(Health.DEGRADED, reason, view.way_out(min(cut_off)))
         for unit in self.present:
             if fault := table.units[unit.number].fault:
-                return Verdict(Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", self.why)
+                return Verdict(
+                    Health.DEGRADED, f"It has failed on {unit.label}: {fault}.", clear_unit(table, unit)
+                )
             if trouble := table.troubles.get(unit.number):
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
         if pending := [one for one in self.present if not self._is_settled(one)]:

@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from aisexec.config.types.cluster import Group, Unit
-from aisexec.services.failover.amf.health.nodes import maintenance_step
-from aisexec.services.failover.amf.health.view import View, device_step
-from aisexec.services.failover.amf.messages import FIT
+from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, clear_node, end_maintenance
+from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, act, aisctl
 
 NO_VOTE: Final = "the node has no quorum, because the quorum device does not vote for it"
+NOT_ADMITTED: Final = "the cluster has not yet agreed to add the node"
+
+_REPAIRS: Final[Mapping[Shortfall, tuple[Act, str]]] = {
+    Shortfall.CHECK: (Act.REMOVE_CAUSE, "fix what the node check reports"),
+    Shortfall.REQUIRED_CHECK: (Act.REMOVE_CAUSE, "fix what the node check reports"),
+    Shortfall.LINK: (Act.REPAIR_LINK, ""),
+    Shortfall.NOT_INSTALLED: (Act.REMOVE_CAUSE, "install or unmask the systemd unit"),
+}
 
 
 def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]]) -> Iterator[Group]:
@@ -37,6 +46,8 @@ def takeover_problem(view: View, unit: Unit) -> str:
         return problem
     if unit.nodeid in view.votes.without_quorum:
         return NO_VOTE
+    if unit.nodeid in view.unadmitted:
+        return NOT_ADMITTED
     for leader in reachable(table, table.cluster.groups[unit.group], lambda one: one.beside):
         own = table.ties.units.get((leader.number, unit.nodeid))
         if own is None or (not table.occupies(leader, unit.nodeid) and _own_problem(table, own)):
@@ -66,19 +77,49 @@ def _own_problem(table: Table, unit: Unit) -> str:
     return "" if unit.number in (table.scores(group) or ()) else "its replica cannot be promoted yet"
 
 
-def remedy(view: View, units: Iterable[Unit]) -> str:
-    """Return the simplest step that would make one of these units usable, or "" if none is known."""
-    table, steps = view.table, []
-    for unit in units:
-        name, service = unit.node, table.cluster.groups[unit.group].label
-        if unit.nodeid in view.absences:
-            steps.append((2, f"Bring {name} back into the cluster."))
-        elif unit.nodeid in view.votes.without_quorum:
-            steps.append((1, device_step(name)))
-        elif (Entity.NODE, unit.nodeid) in table.admin:
-            steps.append((0, f"Run: aisctl node unstandby {name}"))
-        elif (Entity.UNIT, unit.number) in table.admin:
-            steps.append((0, f"Run: aisctl service start {service}/{unit.label}"))
-        elif unit.nodeid and table.is_in_maintenance(unit.nodeid):
-            steps.append((1, maintenance_step(view, unit.nodeid)))
-    return min(steps, default=(0, ""))[1]
+def repair_shortfall(shortfall: Shortfall, *names: str) -> Advice:
+    """Return the advice for nodes that are unfit for a service."""
+    kind, subject = _REPAIRS.get(shortfall, (Act.REMOVE_CAUSE, ""))
+    return Advice.of(act(kind, *names, subject=subject))
+
+
+def clear_unit(table: Table, unit: Unit) -> Advice:
+    """Return the advice for a service that has failed on a node."""
+    target = f"{table.cluster.groups[unit.group].label}/{unit.label}"
+    return Advice.of(act(Act.REMOVE_CAUSE, unit.label), aisctl("service", "clear", target))
+
+
+def remedy(view: View, units: Iterable[Unit]) -> Advice:
+    """Return the simplest ways to make one of these units usable. The advice is empty if none is known."""
+    units, advice = list(units), NO_ADVICE
+    ranked = (_remedy(view, unit) for unit in units if unit.nodeid not in view.absences)
+    for _, one in sorted((one for one in ranked if one[1]), key=lambda one: one[0])[:NAMED_MAX]:
+        advice |= one
+    return advice | view.bring_back({unit.nodeid for unit in units})
+
+
+def _remedy(view: View, unit: Unit) -> tuple[int, Advice]:
+    """Return how to remove an obstacle of a member's unit, after a rank that grows with the effort."""
+    table, nodeid = view.table, unit.nodeid
+    if nodeid in table.mismatched:
+        return 2, SAME_DEFINITIONS
+    if nodeid in view.votes.without_quorum:
+        return 1, view.repair_vote([nodeid])
+    if nodeid in view.unadmitted:
+        return 2, view.unadmitted[nodeid]
+    if (Entity.NODE, nodeid) in table.admin:
+        return 0, Advice.of(aisctl("node", "unstandby", unit.node))
+    if (Entity.UNIT, unit.number) in table.admin:
+        return 0, Advice.of(
+            aisctl("service", "start", f"{table.cluster.groups[unit.group].label}/{unit.label}")
+        )
+    if nodeid and table.is_in_maintenance(nodeid):
+        return 1, end_maintenance(view, nodeid)
+    if nodeid in table.nodes and table.nodes[nodeid].fault:
+        return 2, clear_node(unit.node)
+    if table.units[unit.number].fault:
+        return 2, clear_unit(table, unit)
+    if (trouble := table.troubles.get(unit.number)) and trouble.has_failed:
+        return 2, Advice.of(act(Act.REMOVE_CAUSE, unit.label))
+    fitness = table.fitness.get(unit.number, FIT)
+    return 2, repair_shortfall(fitness.shortfall, unit.label) if fitness.reason else NO_ADVICE

@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
 from aisexec.services.ledger.fences import FailedTests
 from aisexec_ipc.health import Health, Release, abbreviate
+from aisexec_ipc.steps import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
 
 
 class Absence(NamedTuple):
@@ -33,6 +34,12 @@ class Absence(NamedTuple):
     """True if this daemon has seen the node as a member, or the ledger's term records that it was one."""
     disks: tuple[str, ...] = ()
     """The services whose exclusive disks the node may still have mounted."""
+    advice: Advice = WAIT
+    """How to end the wait that `awaited` describes."""
+    is_removed: bool = False
+    """True if no member's nodelist has the node, so that it cannot return."""
+    later_release: Release = Release.TIME
+    """What services wait for again if the members lose their majority or restart."""
 
 
 class Here(NamedTuple):
@@ -50,7 +57,7 @@ class View:
     table: Table
     nodeid: int
     names: Mapping[int, str]
-    """The names of all configured nodes and all members."""
+    """The names of all configured nodes, all members and all nodes that the ledger waits for."""
     absences: Mapping[int, Absence]
     quorate: bool
     is_synchronised: bool
@@ -64,7 +71,9 @@ class View:
     """Returns what the guard has reported about a group on this node, whatever the table says."""
     votes: MemberVotes
     fence_tests: Callable[[int], FailedTests | None]
-    """Returns the failed tests of a member's fence devices."""
+    """Returns the failed tests of a node's fence devices."""
+    is_unfenceable: Callable[[int], bool]
+    """Returns True if a test or an attempt has shown that fencing a node does not work."""
     release_of: Callable[[int], Release]
     """Returns what a takeover from a member would wait for."""
     requires_fence: bool
@@ -74,6 +83,26 @@ class View:
     """Returns what a takeover of a group's exclusive disk from a node waits for, or TIME without one."""
     old_guards: Callable[[int], list[int]]
     """Returns the members on which a guard from before release 1.6.0 holds a mount of a group."""
+    way_out: Callable[[int], Advice]
+    """Returns the ways to end the wait for an absent node that only proof releases."""
+    unadmitted: Mapping[int, Advice]
+    """The members that the cluster has not yet agreed to add, and which therefore run nothing."""
+    stuck: Mapping[int, Obstacle]
+    """The members that cannot stop a service."""
+
+    @property
+    def accepts_commands(self) -> bool:
+        """True if this node would accept an administrative command."""
+        return self.quorate and self.participates
+
+    def bring_back(self, nodes: Iterable[int]) -> Advice:
+        """Return the advice to bring back those of these nodes that are absent and have not been removed."""
+        absent = (one for one in sorted(nodes) if one in self.absences and not self.absences[one].is_removed)
+        return bring_back(*(self.names[one] for one in absent))
+
+    def repair_vote(self, nodes: Iterable[int]) -> Advice:
+        """Return the advice for members that lack the quorum device's vote."""
+        return Advice.of(act(Act.REPAIR_VOTE, *(self.names[one] for one in sorted(nodes))))
 
     def runs_here(self, group: int) -> bool:
         """Return True if this node is known to be doing the active work of a group."""
@@ -89,20 +118,6 @@ class Verdict(NamedTuple):
 
     state: Health
     reason: str = ""
-    next_step: str = ""
-    may_lose_data: bool = False
+    advice: Advice = NO_ADVICE
     since: float | None = None
     in_transition: bool = False
-
-
-def device_step(names: str) -> str:
-    """Return the advice for nodes that lack the quorum device's vote."""
-    return f"Check that corosync-qdevice runs on {names} and reaches its server: corosync-qdevice-tool -s"
-
-
-def confirm_off_step(name: str) -> str:
-    """Return the advice for a lost node that blocks a takeover."""
-    return (
-        f"Bring {name} back, or make sure that it is powered off and run: aisctl node confirm-off {name}"
-        f" (if {name} is in fact running, services run twice and data can be lost)"
-    )

@@ -202,7 +202,7 @@ class LocalUnits:
         summed. All other units stop in parallel, so only the longest of their timeouts is added.
         """
         units = [runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.is_busy]
-        if any(unit.has_failed_stop for unit in units):
+        if any(unit.stop_failure for unit in units):
             return 0.0
         in_turn = sum(unit.stop_timeout for unit in units if unit.group.needs)
         return in_turn + max((unit.stop_timeout for unit in units if not unit.group.needs), default=0.0)
@@ -256,6 +256,11 @@ class LocalUnits:
         for unit in self.neighbours.units.values():
             unit.give_up()
         self._on_changed()
+
+    def report_troubles(self) -> None:
+        """Have each unit report its problem, if that has changed."""
+        for runner in self.runners.values():
+            runner.report_trouble()
 
     def resend_reports(self) -> None:
         """Repeat the reports that other nodes may have missed in a merge or reload."""

@@ -9,6 +9,7 @@ from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, IS_BUSY
+from aisexec_ipc.layouts.amf import Presence
 
 NO_REPORT: Final = "the guard has not reported what runs"
 
@@ -21,8 +22,16 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     if unit.stop_obstacle and unit.subject is not None:
         reason = f"{short_name(unit.subject.name)}{IS_BUSY}{unit.stop_obstacle}"
         return TroubleReport(number, reason, has_failed=bool(failure_of(unit) or _served(unit)))
+    problem = host.guard_stop_failure or ""
+    for name in (one.name for one in unit.components if one.name in problem):
+        return TroubleReport(number, problem.replace(name, short_name(name)), has_failed=True)
+    if unit.stop_failure and host.table.units[number].presence is not Presence.TERMINATION_FAILED:
+        # The stop has failed in another partition, whose table a merge has replaced.
+        return TroubleReport(number, unit.stop_failure, has_failed=True)
     if reason := failure_of(unit) or (interruption_of(unit) if _served(unit) else ""):
         return TroubleReport(number, reason, has_failed=True)
+    if host.unfencing_problem and not unit.running:  # a takeover would fail
+        return TroubleReport(number, f"the node is not unfenced: {host.unfencing_problem}", has_failed=True)
     for name, problem in unit.checks.problems.items():
         return TroubleReport(number, f"{short_name(name)} {problem}")
     loop = unit.escalation.loop

@@ -298,6 +298,10 @@ class UnitRunner:
         if unit.config.is_sa_aware and unit.has_controlled_running and unit.is_complete:
             self._reporter.send_presence(Presence.INSTANTIATED)
 
+    def report_trouble(self) -> None:
+        """Report the unit's problem, if that has changed."""
+        self._reporter.report_trouble()
+
     def resend_reports(self) -> None:
         """Repeat the reports that other nodes may have missed."""
         self._reporter.resend()

@@ -113,8 +113,8 @@ class LocalUnit:
         self.activity = Activity.IDLE
         self.subject: Component | None = None
         """The component that is being started or stopped, or None while the unit is IDLE."""
-        self.has_failed_stop = False
-        """True while the stop of `subject` is being retried."""
+        self.stop_failure = ""
+        """Why the stop of `subject` has failed, while it is being retried."""
         self.stop_obstacle = ""
         """What keeps the guard from finishing the stop of `subject`, such as the users of a file system."""
         self.outdated: set[str] = set()

@@ -285,17 +285,16 @@ class UnitSteps:
         if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
             yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
         while problem := (yield from stop(component)):
-            if not unit.has_failed_stop:
-                text = f"{short_name(component.name)} cannot be stopped: {problem}"
-                self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
-                unit.has_failed_stop = True
+            if not unit.stop_failure:
+                unit.stop_failure = f"{short_name(component.name)} cannot be stopped: {problem}"
+                self._reporter.send_presence(Presence.TERMINATION_FAILED, unit.stop_failure)
             # A failed stop normally gets the node fenced. Proxied components are exempt, because they might
             # run on another machine.
             is_merely_busy = component.kind is Kind.MOUNT and not frees_busy_mounts(env.host.programs)
             if component.kind is not Kind.EXTERNAL and not is_merely_busy:
                 unit.neighbours.unstoppable.add(component.name)
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
-        unit.has_failed_stop = False
+        unit.stop_failure = ""
         unit.neighbours.unstoppable.discard(component.name)
         unit.running.discard(component.name)
         unit.csis.forget(component.name)

@@ -1,0 +1,25 @@
+"""Finds out why the cluster grants no free lock, for the text of an error."""
+
+from __future__ import annotations
+
+from aisexec_ipc import deadline
+from aisexec_ipc.waiting import Waiter
+from libais import amf_admin
+from libais.errors import CsException
+from libais.limits import QUORUM_QUERY_TIMEOUT
+
+
+def describe_obstacles(waiter: Waiter | None) -> str:
+    """Return what free locks wait for and the next step, or "" if they do not wait or that is unknown.
+
+    The query has its own connection and its own deadline, because the caller's may have expired.
+    """
+    token = deadline.current.set(None)
+    try:
+        with deadline.Deadline(QUORUM_QUERY_TIMEOUT), amf_admin.Handle(waiter=waiter) as amf:
+            health = amf.health(services=False)
+    except (deadline.Expired, CsException):
+        return ""
+    finally:
+        deadline.current.reset(token)
+    return " ".join(f"{one.reason} {one.next_step}" for one in health.lock_problems)
