@@ -75,6 +75,11 @@ CLUSTER: Final = (
         "A further change does not take effect.",
     ),
     Limit(
+        "Removed nodes that the cluster remembers as off",
+        count(changes.REMOVED_MAX),
+        "The lowest id is forgotten. A node that has missed its removal may then ask for `confirm-off`.",
+    ),
+    Limit(
         "Durable changes that wait to be written while the disk hangs",
         size(journal.BACKLOG_BYTES_MAX),
         "The node rewrites its whole journal when the disk recovers.",

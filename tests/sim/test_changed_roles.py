@@ -119,6 +119,7 @@ TOGGLED = f"""{THREE}heal 12
 1 use 3 12 amf
 4 amf.order 2 11 maintenance_on cluster
 5.9 stall 1 3
+5.9 stall 2 3
 6 amf.order 2 11 maintenance_off cluster
 7 amf.order 3 12 maintenance_on cluster
 """

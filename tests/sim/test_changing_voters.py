@@ -9,6 +9,7 @@ import pytest
 from aisexec.config.types.quorum import DeviceOptions
 from aisexec.icmap import u8, u32
 from aisexec.services.corosync.votequorum.engine import VoteQuorum
+from aisexec.services.ledger import codec
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import NO_TERM, BeginTerm, Memory
 from aisexec_ipc.layouts.votequorum import QDEVICE_MASTER_WINS_REQUEST, VotequorumRequest
@@ -397,7 +398,7 @@ def test_node_that_gets_a_term_while_it_synchronises_is_a_witness_of_none():
     memory, ring = ledger.facts.memory, ledger.facts.ring
     assert memory.term != NO_TERM
     ring.is_synchronised = False
-    ledger._on_delivered(1, ring.seq, BeginTerm(memory, memory.term))
+    ledger._on_message(1, codec.encode(ring.seq, BeginTerm(memory, memory.term)))
     assert ledger.facts.memory == Memory(memory.charters, has_had_state=True)
 
 

@@ -10,6 +10,7 @@ import pytest
 from aisexec.icmap import u32
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.stop_times import StopTimes
+from aisexec.services.ledger import codec
 from aisexec.services.ledger.engine import Ledger
 from aisexec.services.ledger.facts import Hello
 from aisexec_tools.sim.checkers.registry import ALL
@@ -177,18 +178,19 @@ def test_only_node_is_awaited_when_it_restarts_with_more_nodes(outcome):
 
 @pytest.mark.tier("test")
 def test_hello_announces_a_client_for_one_second_after_it_has_lost_its_lock(outcome, monkeypatch):
-    announced, on_delivered = [], Ledger._on_delivered
+    announced, on_message = [], Ledger._on_message
 
-    def record(ledger, sender, ring_seq, message):
+    def record(ledger, sender, data):
+        _, message = codec.decode(data)
         if isinstance(message, Hello) and sender == ledger.context.nodeid == 1:
             announced.append(message.stopping_ms)
-        on_delivered(ledger, sender, ring_seq, message)
+        on_message(ledger, sender, data)
 
     def form_ring(network):
         node = network.nodes[1]
         node.process.do(node.executive._force_gather)
 
-    monkeypatch.setattr(Ledger, "_on_delivered", record)
+    monkeypatch.setattr(Ledger, "_on_message", record)
     edits = [(2, lambda network: announced.clear()), *((at, form_ring) for at in (5.5, 6.5, 8.0))]
     assert not outcome(DROPPED_LOCK, lambda network: None, edits)
     assert [0 < stopping_ms <= 1000 for stopping_ms in announced[:4]] == [False, False, True, False]
