@@ -118,20 +118,32 @@ def lacks_required_fence(history: History, members: Collection[int]) -> bool:
     return history.requires_fence and _has_had_maintenance(history, weights(history).keys() - members)
 
 
+def _has_lasted(history: History, tenure: Tenure) -> bool:
+    """Return True if a synchronised ring has had the time to begin a term and to store it.
+
+    The ring stops working when any member ends, although the others leave it only after their timeouts.
+    """
+    assert tenure.synchronised_at is not None
+    indexed = index(history)
+    members = (one for own in indexed.tenures.values() for one in own if one.ring == tenure.ring)
+    ended_at = min(indexed.until(one.incarnation) for one in members)
+    return tenure.synchronised_at + TERM_TIME <= min(tenure.left_at, ended_at)
+
+
 def _latecomers(history: History, members: Collection[int]) -> set[int]:
     """Return the members that had had no time to store a term when an absent node had quorum without them,
-    and have never met that node. Their disks look like replaced ones, which may have had its record.
+    and have not been in a lasting ring with it. Their disks look like replaced ones that had its record.
     """
     indexed = index(history)
     stored_at: dict[int, float] = {}
     quorate_at: dict[int, float] = {}
     met: set[tuple[int, int]] = set()
     for one in (tenure for own in indexed.tenures.values() for tenure in own if tenure.synchronised_at):
-        nodeid, stored = one.incarnation[0], (one.synchronised_at or 0.0) + TERM_TIME
-        met.update((nodeid, other) for other in one.members)
+        nodeid, has_lasted = one.incarnation[0], _has_lasted(history, one)
+        met.update((nodeid, other) for other in one.members if has_lasted)
         if may_have_quorum(history, one):
             quorate_at[nodeid] = min(one.at, quorate_at.get(nodeid, inf))
-            if stored <= min(one.left_at, indexed.until(one.incarnation)):
+            if has_lasted:
                 stored_at[nodeid] = min(one.at, stored_at.get(nodeid, inf))
     return {
         member
