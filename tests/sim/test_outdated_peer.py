@@ -1,11 +1,13 @@
-"""Tests the version check of synchronisation, with a node that sends the service list of release 1.4.0."""
+"""Tests the version check of synchronisation, with nodes that send the service lists of earlier releases."""
 
 from dataclasses import replace
 from unittest.mock import patch
 
 from aisexec.node import outdated
 from aisexec_tools.sim.cluster.releases import LEVEL_AT, without_words
+from aisexec_tools.sim.cluster.run import Simulation
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
+from aisexec_tools.sim.plans.plan import parse
 from tests.harness.failover import Failover
 
 WEB = "service web {\n    run = /usr/sbin/nginx\n}\n"
@@ -57,3 +59,11 @@ def test_node_without_a_quorum_provider_is_not_refused():
     assert cluster.wait(lambda: cluster.engine().table.may_assign, 20.0)
     assert not cluster.engine().table.all_have_ledger
     assert cluster.runs("web", "alpha")
+
+
+def test_plan_can_upgrade_a_node_from_the_previous_release():
+    plan = "seed 1\nnodes 1 2 3\nquorum provider=1\nheal 4\n0 release 2 previous\n0 release 3 previous\n"
+    plan += "0.1 start 1\n0.1 start 2\n0.1 start 3\n2 release 2 current\n2 restart 2 0.3\n"
+    simulation = Simulation(parse(plan), trace=False)
+    assert simulation.run().violation is None
+    assert all(node.executive.sync.previous_release == {3} for node in simulation.network.nodes.values())
