@@ -29,7 +29,7 @@ ENTRY_SIZE = 256
 
 CONFIGURED = (
     "logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.",
-    "amf.", "lck.", "ckpt.", "evt.", "msg.", "kv.",
+    "amf.", "lck.", "ckpt.", "evt.", "msg.", "kv.", "rights.",
 )  # fmt: skip
 """The prefixes of the keys that a reload removes when they are no longer in the file."""
 

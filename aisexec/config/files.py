@@ -9,6 +9,11 @@ import stat
 from aisexec.config.limits import FILE_SIZE_MAX
 
 
+def advice_for(error: OSError | ValueError, otherwise: str) -> str:
+    """Return what to do about an error of `read_file`. `aisctl` writes files that only root may read."""
+    return "run the command as root" if isinstance(error, PermissionError) and os.geteuid() else otherwise
+
+
 def read_file(path: str) -> bytes:
     """Return up to FILE_SIZE_MAX + 1 bytes of a regular file. Raise OSError, or ValueError for a NUL in the
     path.

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Callable
+from itertools import count
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from aisexec.config.files import read_file
-from aisexec.config.grammar import parse
+from aisexec.config.grammar import Item, Section, parse
+from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.rights import rights
 from aisexec.config.schema import Values, validate
 from aisexec.config.types.options import Principals, Right
+from aisexec.config.uidgid import UidGid
 
 PORT: Final = 2379
 LISTENERS_MAX: Final = 16
 TLS_KEYS: Final = ("tls_certificate", "tls_key", "tls_client_ca")
+NODE_KEYS: Final = ("nodeid", "name", "ring0_addr")
+USER: Final = "aisexec-gateway"
+"""The user that aisexec-gateway.service names, and its group."""
 
 
 class Listener(NamedTuple):
@@ -94,6 +101,28 @@ def check_gateway(root: Values, problems: Problems) -> None:
     listeners(section, section.value("listen"), section.where_of("listen"), problems)
 
 
+def check_gateway_user(
+    root: Values, store: Principals, admitted: UidGid, machine: Machine, problems: Problems
+) -> None:
+    """Warn of what keeps the gateway's user from serving kv.listen on this machine.
+
+    These are never errors, because an operator may run the gateway as another user, or on some nodes only.
+    """
+    section = root.one("kv")
+    where = section.where_of("listen")
+    found = listeners(section, section.value("listen"), where, Problems())
+    if not found or (ids := machine.user_ids(USER)) is None:
+        return
+    uid, gid = ids
+    if uid not in store.uids | admitted.uids and gid not in store.gids | admitted.gids:
+        what = f"the gateway's user {USER} may not use the store"
+        problems.warning(where, what, f"add {USER} to rights.store")
+    for key in TLS_KEYS if any(one.has_tls for one in found) else ():
+        if reason := machine.read_problem(section.value(key), USER):
+            write = f"create or copy the file, and let the group {USER} read it"
+            problems.warning(section.where_of(key), f"the gateway cannot start: {reason}", write)
+
+
 def read_gateway(path: str | None, urls: str, problems: Problems) -> Gateway:
     """Read the gateway's settings from corosync.conf alone, because its user may not read the other files.
 
@@ -102,14 +131,35 @@ def read_gateway(path: str | None, urls: str, problems: Problems) -> Gateway:
     """
     tree, syntax = parse(b"" if path is None else read_file(path), path or "")
     problems.found.extend(syntax.errors)
+    return _gateway(tree, urls, problems)
+
+
+def gateway_from_cmap(get: Callable[[str], str | None], urls: str, problems: Problems) -> Gateway:
+    """Like `read_gateway`, from the file that the daemon has loaded. `get` returns a cmap key as text."""
+    where = Where("the daemon's corosync.conf")
+
+    def section(path: str, prefix: str, keys: tuple[str, ...]) -> Section:
+        items = [Item(key, text, where) for key in keys if (text := get(f"{prefix}.{key}")) is not None]
+        return Section(path.rpartition(".")[2], path, where, items)
+
+    nodelist = Section("nodelist", "nodelist", where)
+    for position in count():
+        node = section("nodelist.node", f"nodelist.node.{position}", NODE_KEYS)
+        if not node.items:
+            break
+        nodelist.sections.append(node)
+    sections = [section("kv", "kv", ("listen", *TLS_KEYS)), section("rights", "rights", ("store",)), nodelist]
+    return _gateway(Section("", "", where, [], sections), urls, problems)
+
+
+def _gateway(tree: Section, urls: str, problems: Problems) -> Gateway:
     root, _ = validate(tree)  # the daemon reports the errors of other sections
     section = root.one("kv")
     where = Where("--listen") if urls else section.where_of("listen")
     found = listeners(section, urls or section.value("listen"), where, problems)
-    nodes = [
-        (node.value("nodeid") or 0, node.value("name") or "", node.value("ring0_addr") or "")
-        for node in root.one("nodelist").all("node")
-    ]
-    members = tuple(Member(nodeid, name or address, address or name) for nodeid, name, address in nodes)
+    nodes = [map(node.value, NODE_KEYS) for node in root.one("nodelist").all("node")]
+    members = tuple(
+        Member(nodeid or 0, name or address or "", address or name or "") for nodeid, name, address in nodes
+    )
     certificate, key, client_ca = map(section.value, TLS_KEYS)
     return Gateway(found, certificate, key, client_ca, rights(root, problems)[Right.STORE], members)

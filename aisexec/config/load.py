@@ -10,7 +10,7 @@ from aisexec.config.amf.grammar import Block
 from aisexec.config.amf.grammar import parse as parse_amf
 from aisexec.config.amf.load import amf_path, read_amf
 from aisexec.config.checks import check_sections, check_values
-from aisexec.config.files import read_file
+from aisexec.config.files import advice_for, read_file
 from aisexec.config.gateway import check_gateway
 from aisexec.config.grammar import Section, parse
 from aisexec.config.old_form import translate
@@ -142,5 +142,6 @@ def _read(path: str, problems: Problems) -> bytes | None:
         return read_file(path)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        problems.error(Where(path), f"can't read file: {reason}", "use -c FILE to select another file")
+        advice = advice_for(error, "use -c FILE to select another file")
+        problems.error(Where(path), f"can't read file: {reason}", advice)
         return None

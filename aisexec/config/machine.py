@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import os
+import pwd
 import socket
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import closing, suppress
@@ -165,12 +166,53 @@ class Machine:
     """Returns True if the network device exists, or if that is unknown."""
     resolve_peer: Callable[[str], list[IPAddress]] | None = None
     """Replaces `resolve` for the names of other nodes, for which the daemon waits only briefly."""
+    user_ids: Callable[[str], tuple[int, int] | None] = lambda user: None
+    """Returns the user id and the group id of a user, or None if it does not exist."""
+    read_problem: Callable[[str, str], str] = lambda path, user: ""
+    """Returns why a user cannot read a file, or "" if it can or if that is unknown."""
 
 
 def is_public(path: str) -> bool:
     """Return True if the mode of a file lets all users read it."""
     with suppress(OSError):
         return bool(os.stat(path).st_mode & 0o004)
+    return False
+
+
+def user_ids(user: str) -> tuple[int, int] | None:
+    """Return the user id and the group id of a user, or None if it does not exist."""
+    with suppress(KeyError):
+        account = pwd.getpwnam(user)
+        return account.pw_uid, account.pw_gid
+    return None
+
+
+def read_problem(path: str, user: str) -> str:
+    """Return why the modes of a file and its directories keep a user from reading it, or "".
+
+    A file with an access control list counts as readable.
+    """
+    if (ids := user_ids(user)) is None:
+        return ""
+    uid, groups = ids[0], os.getgrouplist(user, ids[1])
+    try:
+        place, needed = os.path.realpath(path), os.R_OK
+        while uid and place != "/":
+            status = os.stat(place)
+            shift = 6 if status.st_uid == uid else 3 if status.st_gid in groups else 0
+            if not status.st_mode >> shift & needed and not _has_acl(place):
+                return f"{user} has no access to {place}"
+            place, needed = os.path.dirname(place), os.X_OK
+    except (FileNotFoundError, NotADirectoryError, ValueError):
+        return f"there is no file {path} on this node"
+    except OSError:
+        pass
+    return ""
+
+
+def _has_acl(path: str) -> bool:
+    with suppress(OSError):
+        return bool(os.getxattr(path, "system.posix_acl_access"))
     return False
 
 
@@ -211,6 +253,8 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         rdma_port=_rdma_port,
         has_subnet=has_subnet,
         has_network_device=lambda name: interface_index(name) is not None,
+        user_ids=user_ids,
+        read_problem=read_problem,
     )
 
 

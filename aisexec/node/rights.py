@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -9,7 +10,7 @@ from aisexec.config.types.options import Principals, Right
 from aisexec.services.base.service import Client, Request, Service
 from aisexec_ipc.layouts.amf import AmfRequest
 from aisexec_ipc.layouts.cfg import CfgRequest
-from aisexec_ipc.layouts.cmap import CmapRequest
+from aisexec_ipc.layouts.cmap import GET_REQUEST, CmapRequest
 from aisexec_ipc.layouts.cpg import CpgRequest
 from aisexec_ipc.layouts.lck import LckRequest
 from aisexec_ipc.layouts.msg import MsgRequest
@@ -50,8 +51,13 @@ ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
     Right.LOOK: LOOK,
     Right.LOCK: {"lck": EVERYTHING},
     Right.ORDER: {**LOOK, "amf": frozenset({AmfRequest.ADMIN, *(LOOK["amf"] or ())})},
-    Right.STORE: {"kv": EVERYTHING},
+    Right.STORE: {"kv": EVERYTHING, "cmap": frozenset({CmapRequest.GET})},
 }
+
+GATEWAY_KEYS: Final = re.compile(
+    rb"kv\.(?:listen|tls_\w+)|rights\.store|nodelist\.node\.\d+\.(?:nodeid|name|ring0_addr)"
+)
+"""The only cmap keys that the right `store` shows. The etcd gateway's user may not read corosync.conf."""
 
 Rights = frozenset[Right]
 
@@ -93,9 +99,17 @@ def restrict(
     def allowed(number: int) -> bool:
         return any(table is EVERYTHING or number in table for table in tables)
 
-    return {
+    def get_gateway_key(client: Client, message: bytes) -> None:
+        request = GET_REQUEST.unpack(message)
+        is_shown = GATEWAY_KEYS.fullmatch(request.key[: request.key_length])
+        (requests[CmapRequest.GET].handler if is_shown else refused)(client, message)
+
+    restricted = {
         number: request
         if allowed(number)
         else request._replace(handler=refused if request.answered else silent, flow_control=False)
         for number, request in requests.items()
     }
+    if service == "cmap" and tables == [ALLOWED[Right.STORE]["cmap"]]:
+        restricted[CmapRequest.GET] = restricted[CmapRequest.GET]._replace(handler=get_gateway_key)
+    return restricted

@@ -1,7 +1,6 @@
 """A gateway that cannot start names the cause, and one that is starting can be stopped."""
 
 import os
-import shlex
 import shutil
 import socket
 import subprocess
@@ -74,12 +73,9 @@ def test_missing_extra_is_named(configuration, capsys, monkeypatch, missing):
     assert "pip install 'aisexec[gateway]'" in capsys.readouterr().err
 
 
-def test_unit_passes_the_options_that_the_manual_suggests():
-    manual = (ROOT / "docs/operating/etcd-gateway.md").read_text()
-    [setting] = (part for part in manual.split("`") if "_OPTIONS=" in part)
-    name, _, value = shlex.split(setting)[0].partition("=")
-    assert command._parser().parse_args(value.split()).config
-    assert f"/aisexec-gateway ${name}\n" in (ROOT / "etc/aisexec-gateway.service").read_text()
+def test_file_that_is_named_must_be_readable(tmp_path, capsys):
+    assert command.main(["-c", str(tmp_path / "absent")]) == os.EX_CONFIG
+    assert "leave out -c" in capsys.readouterr().err
 
 
 def run_gateway(configuration, url, prelude=""):

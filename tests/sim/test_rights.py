@@ -13,7 +13,7 @@ from aisexec.node.effects import Event, Respond
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfRequest, Operation
-from aisexec_ipc.layouts.cmap import KEY_REQUEST, CmapRequest, KeyRequest
+from aisexec_ipc.layouts.cmap import GET_REQUEST, KEY_REQUEST, CmapRequest, GetRequest, KeyRequest
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover
@@ -77,6 +77,30 @@ def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
     assert answer_to(executive, uid, gid, "amf", why) is CsError.OK
     # An accepted command is answered only after it has been delivered and stored.
     assert answer_to(executive, uid, gid, "amf", lock) is (None if may_order else CsError.ACCESS)
+
+
+@pytest.mark.parametrize(
+    ("key", "is_shown"),
+    [
+        (b"kv.listen", True),
+        (b"rights.store", True),
+        (b"nodelist.node.0.ring0_addr", True),
+        (b"nodelist.node.0.fence", False),
+        (b"totem.key", False),
+        (b"totem.key\0kv.listen", False),
+        (b"totem.token", False),
+    ],
+)
+def test_right_store_shows_only_the_settings_of_the_gateway(executive, key, is_shown):
+    get = GET_REQUEST.pack(GetRequest(CmapRequest.GET, GET_REQUEST.size, len(key), key, 0))
+    assert (answer_to(executive, EMIL, 1, "cmap", get) is not CsError.ACCESS) is is_shown
+    assert answer_to(executive, ANNA, 1, "cmap", get) is not CsError.ACCESS
+
+
+@pytest.mark.parametrize("number", sorted(set(CmapRequest) - {CmapRequest.GET}))
+def test_right_store_allows_no_other_request_of_cmap(executive, number):
+    request = REQUEST_HEADER.pack(RequestHeader(number, 1024)).ljust(1024, b"\0")
+    assert answer_to(executive, EMIL, 1, "cmap", request) is CsError.ACCESS
 
 
 def test_read_only_client_is_subject_to_the_iterator_limit(executive):

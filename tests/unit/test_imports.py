@@ -88,6 +88,8 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.config", "aisexec.version", "aisexec_ipc.client", "aisexec_ipc.kv", "aisexec_ipc.kv_codec",
         "aisexec_ipc.limits", "aisexec_ipc.ring_sizes", "aisexec_ipc.waiting",
     },
+    # Before that, it reads its settings from cmap.
+    "aisexec_tools.gateway.command": {"aisexec.config", "aisexec.version", "aisexec_tools.gateway", "libais"},
     # This command runs the simulator.
     "aisexec_tools.aisctl.rehearse": {"aisexec_tools.sim.rehearsal", "aisexec_tools.aisctl"},
     # These commands write the daemon's files, or send them to it.

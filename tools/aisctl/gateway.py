@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from aisexec.config.gateway import read_gateway
+from aisexec.config.gateway import USER, read_gateway
 from aisexec.config.paths import config_path
 from aisexec.config.problems import Problems
 from aisexec_tools.aisctl import output
@@ -22,7 +22,6 @@ from aisexec_tools.gateway import certificates
 from aisexec_tools.gateway.certificates import Pair
 
 DIRECTORY: Final = "/etc/corosync/gateway"
-GROUP: Final = "aisexec-gateway"
 DAYS: Final = 3650
 LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
@@ -81,8 +80,8 @@ def _hosts_of_nodes() -> list[str]:
 def _gateway_gid() -> int:
     with suppress(KeyError):
         if os.geteuid() == 0:
-            return grp.getgrnam(GROUP).gr_gid
-    output.warn(f"Only you can read server.key. Let the gateway's group {GROUP} read it.")
+            return grp.getgrnam(USER).gr_gid
+    output.warn(f"Only you can read server.key. Let the gateway's group {USER} read it.")
     return -1
 
 

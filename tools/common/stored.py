@@ -141,8 +141,11 @@ def _warn(text: str) -> None:
 
 
 def state_directory() -> str:
-    """Return the state directory that the configuration file sets."""
-    return str(load().values.one("system").value("state_dir"))
+    """Return the state directory that the configuration file sets. Raises Failure."""
+    loaded = load()
+    if os.path.exists(loaded.path) and not os.access(loaded.path, os.R_OK):
+        raise Failure(f"Cannot read {loaded.path}, which names the state directory. Run the command as root.")
+    return str(loaded.values.one("system").value("state_dir"))
 
 
 def read(file: str | None) -> Mapping[bytes, bytes | bytearray]:

@@ -1,6 +1,7 @@
 """Serve etcd's API version 3, as JSON and gRPC, from the cluster's key-value store.
 
-It listens on the URLs of kv.listen in corosync.conf. For a trial beside a running daemon:
+It listens on the URLs of kv.listen in corosync.conf. If it cannot read that file, it gets its settings from
+the daemon. For a trial beside a running daemon:
 
     aisexec-gateway --listen http://127.0.0.1:2379      # or: python -m aisexec_tools.gateway --listen ...
 
@@ -16,13 +17,15 @@ import os
 import resource
 import signal
 import sys
+import time
+from contextlib import suppress
 from importlib.util import find_spec
 from typing import Final
 
 import gevent
 from gevent.util import wrap_errors
 
-from aisexec.config.gateway import Gateway, read_gateway
+from aisexec.config.gateway import Gateway, gateway_from_cmap, read_gateway
 from aisexec.config.paths import DEFAULT_PATH, config_path
 from aisexec.config.problems import Problems
 from aisexec.version import VERSION
@@ -30,12 +33,15 @@ from aisexec_tools.gateway.access import tls_context, tls_problem
 from aisexec_tools.gateway.limits import CONNECTIONS_MAX, HANDSHAKES_MAX
 from aisexec_tools.gateway.log import PROGRAM, log
 from aisexec_tools.gateway.port import Port, PortError
-from aisexec_tools.gateway.store import Store
+from aisexec_tools.gateway.store import NOT_ADMITTED, Store
+from libais import cmap
+from libais.errors import AccessError, CsException, NotExistError
 
 EXIT_FAILURE: Final = 1
 EXIT_CONFIG: Final = os.EX_CONFIG
 """The unit does not restart the gateway after this status."""
 FILES_NEEDED: Final = 2 * (CONNECTIONS_MAX + HANDSHAKES_MAX)
+SETTINGS_INTERVAL: Final = 0.25
 
 
 class StartError(Exception):
@@ -52,15 +58,41 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _ask_daemon(urls: str) -> tuple[Gateway, Problems]:
+    """Wait for the daemon, and return its settings. It shows this user neither passwords nor the key."""
+
+    def get(key: str) -> str | None:
+        with suppress(NotExistError):
+            return str(keys.get(key).plain)
+        return None
+
+    for number in (signal.SIGTERM, signal.SIGINT):  # until `_serve` takes over
+        signal.signal(number, lambda *_: sys.exit(0))
+    logged = ""
+    while True:
+        problems = Problems()
+        try:
+            with cmap.Handle() as keys:
+                return gateway_from_cmap(get, urls, problems), problems
+        except CsException as error:
+            reason = NOT_ADMITTED if isinstance(error, AccessError) else str(error)
+        if reason != logged:
+            logged = reason
+            log(f"Cannot get the settings from the daemon; retrying: {reason}")
+        time.sleep(SETTINGS_INTERVAL)
+
+
 def _settings(option: str | None, urls: list[str]) -> Gateway:
     path, problems = config_path(option), Problems()
     is_optional = bool(urls) and path == DEFAULT_PATH and not os.path.exists(path)
     try:
         settings = read_gateway(None if is_optional else path, " ".join(urls), problems)
     except (OSError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or error
-        advice = "let this user read it, or use -c FILE with a copy of the sections kv, rights and nodelist"
-        raise StartError(f"cannot read {path}: {reason}; {advice}") from None
+        if option is not None:
+            reason = getattr(error, "strerror", None) or error
+            advice = "let this user read it, or leave out -c to use the daemon's settings"
+            raise StartError(f"cannot read {path}: {reason}; {advice}") from None
+        settings, problems = _ask_daemon(" ".join(urls))
     if problems.errors:
         raise StartError("\n".join(map(str, problems.errors)))
     if not settings.listeners:

@@ -32,6 +32,7 @@ BYTES_PER_TURN: Final = 256 * 1024
 """After reading this much from the daemon, the gateway lets its clients' connections send."""
 RING_SIZES: Final = RingSizes(MESSAGE_SIZE, MESSAGE_SIZE_MIN, MESSAGE_SIZE)
 """The store sends no responses. A daemon that ignores these sizes runs release 1.4.0, and takes no parts."""
+NOT_ADMITTED: Final = "add this user to rights.store in corosync.conf"
 
 Callback: TypeAlias = Callable[[Answer], None]
 """It runs in the greenlet that reads all answers, so it must not block."""
@@ -123,7 +124,7 @@ class Store:
                 if str(error) != logged:
                     logged = str(error)
                     is_denied = error.errno == errno.EACCES
-                    reason = "add this user to rights.store in corosync.conf" if is_denied else error.strerror
+                    reason = NOT_ADMITTED if is_denied else error.strerror
                     log(f"Cannot connect to the daemon; retrying: {reason}")
             else:
                 logged = ""

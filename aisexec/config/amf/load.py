@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.config.amf.grammar import Block
-from aisexec.config.files import read_file
+from aisexec.config.files import advice_for, read_file
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node, Quorum
 from aisexec.config.problems import Problems, Where
@@ -35,7 +35,8 @@ def read_amf(path: str, problems: Problems) -> bytes | None:
         return read_file(path)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        problems.error(Where(path), f"can't read file: {reason}", f"fix it or set {PATH_VARIABLES[0]}")
+        advice = advice_for(error, f"fix it or set {PATH_VARIABLES[0]}")
+        problems.error(Where(path), f"can't read file: {reason}", advice)
         return None
 
 

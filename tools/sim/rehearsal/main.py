@@ -17,7 +17,7 @@ from typing import Final, TextIO
 
 from aisexec.config.amf.load import amf_path
 from aisexec.config.explain import check_report
-from aisexec.config.files import read_file
+from aisexec.config.files import advice_for, read_file
 from aisexec.config.paths import config_path
 from aisexec_tools.sim.main import begin_worker, interrupts_blocked
 from aisexec_tools.sim.rehearsal.arguments import durations, switches
@@ -101,7 +101,7 @@ def _read(name: str, write: str) -> File:
         return File(name, bytes(read_file(name)))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        raise UsageError(f"{name}: can't read file: {reason}; {write}") from None
+        raise UsageError(f"{name}: can't read file: {reason}; {advice_for(error, write)}") from None
 
 
 def _show(arguments: argparse.Namespace, setting: Setting, results: Results) -> None:

@@ -49,7 +49,10 @@ from aisexec_ipc.layouts.cmap import (
 Handler = Callable[[Client, CmapClient, bytes], None]
 
 NOTHING = StoredValue(0, b"")
-FOR_ROOT = re.compile(r"logging\.(?:.*\.)?logfile|uidgid\..*|(?:amf|nodelist\.node\.[^.]*)\.fence.*")
+FOR_ROOT = re.compile(
+    r"logging\.(?:.*\.)?logfile|uidgid\..*|(?:amf|nodelist\.node\.[^.]*)\.fence.*"
+    r"|kv\.(?:listen|tls_.*)|rights\.store"
+)
 """Keys that only root may change: they name files that the daemon writes or commands that it runs, or grant
 access to users.
 """
