@@ -16,6 +16,7 @@ from tests.drop_in.machine import Machine
 from tests.harness.cluster import FORMATION_TIMEOUT, prefix
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.faults import Faults
+from tests.harness.reader import CONFIG, init_cluster
 from tests.harness.wait import wait_until
 
 LOG = Path("/var/log/corosync/corosync.log")
@@ -146,6 +147,20 @@ class DropInCluster:
         text = corosync_conf(self.settings, listed, LOG, STATE)
         for node in self.nodes.values():
             node.machine.path("etc/corosync/corosync.conf").write_text(text)
+
+    def init(self, command: str = "aisctl init", edit: Callable[[str], str] = str) -> None:
+        """Boot the machines, and give them the files of `init_cluster`. They have no syslog daemon."""
+
+        def edited(text: str) -> str:
+            text = text.replace("to_stderr: no", "to_stderr: yes")
+            return edit(text.replace("to_syslog: yes", "to_syslog: no"))
+
+        machines = {node.name: node.machine for node in self.nodes.values()}
+        for machine in machines.values():
+            machine.path(CONFIG).unlink()
+            if not machine.up:
+                machine.boot()
+        init_cluster(machines, command, edited)
 
     def start(self, nodeids: Iterable[int] | None = None) -> None:
         """Start these nodes (default: all) and wait until they form one ring."""

@@ -254,6 +254,8 @@ class DebianMachine:
         assert status == 0, f"{script} on {self}: {status}\n{output}"
         return output
 
+    shell = run
+
     def path(self, path: str) -> Path:
         """Return the path on the host of a file of the running machine."""
         return Path(f"/proc/{self.init}/root") / path.lstrip("/")

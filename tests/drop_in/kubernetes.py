@@ -8,23 +8,20 @@ from __future__ import annotations
 import base64
 import itertools
 import json
-import os
 import re
-import shlex
 import shutil
 import socket
-import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
+from functools import partial
 
 from tests.drop_in.cluster import DropInCluster
-from tests.drop_in.patroni import FENCE_SECONDS, GATEWAY_USER, as_user
+from tests.drop_in.patroni import FENCE_SECONDS, gateway_command
 from tests.failover.outlets import NAME, Outlets
-from tests.harness.config_file import section
 from tests.harness.kubernetes import COMPONENTS, CONFIG_MAPS, Api, config_map, program
 from tests.harness.pages import ROOT, blocks
+from tests.harness.reader import pipe_over_ssh, with_fencing
 from tests.harness.wait import wait_until
 
 PAGE = [block.text for block in blocks([ROOT / "docs/operating/kubernetes.md"])]
@@ -56,16 +53,6 @@ def block(start):
     """Return the page's block that begins with this text, with the addresses of the test network."""
     (text,) = (text for text in PAGE if text.startswith(start))
     return text.replace("192.0.2.", SUBNET)
-
-
-def corosync_conf(count):
-    """Return the page's file for two nodes with the tests' fence device, or for three without one."""
-    text = block("totem {").replace("alpha", "node1").replace("beta", "node2")
-    text = text.replace("aisexec-gateway", GATEWAY_USER) + section("logging", {"to_syslog": False})
-    if count == 2:
-        return re.sub(r"fence_ipmilan.*", NAME, text.replace(f"ip={SUBNET}10", "plug=node"))
-    third = f"nodelist {{\nnode {{\nnodeid: 3\nname: node3\nring0_addr: {SUBNET}3\n}}"
-    return re.sub(r" *(fence|two_node):.*\n", "", text).replace("nodelist {", third)
 
 
 class Watcher:
@@ -159,23 +146,23 @@ class ControlPlane:
         self.virtual = Api(VIRTUAL, directory, client)
 
     def _configure(self):
-        first, key = self.cluster[1].machine, os.urandom(256)
-        for node in self.cluster.nodes.values():
+        first, nodes = self.cluster[1].machine, self.cluster.nodes.values()
+        for node in nodes:
             machine = node.machine
             for path in ("overlay/kubernetes", "etc/kubernetes/pki"):
                 machine.path(path).mkdir(parents=True)
             machine.path("overlay/hosts").write_text(f"127.0.0.1 localhost {node.name}\n")
-            machine.path("etc/corosync/corosync.conf").write_text(corosync_conf(len(self.cluster.nodes)))
             machine.path("etc/corosync/amf.conf").write_text(block("service api"))
-            machine.path("etc/corosync/authkey").write_bytes(key)
-            machine.path("etc/corosync/authkey").chmod(0o400)
             machine.prepare = self.outlets.prepare + PREPARE
-            machine.boot()
-            if machine is first:
-                self.type(1, "aisctl gateway")
-            else:
-                gateway, pki = "etc/corosync/gateway", "etc/kubernetes/pki"
-                shutil.copytree(first.path(gateway), machine.path(gateway), ignore=lambda *_: ["ca.key"])
+            machine.add_users()
+        fence = partial(with_fencing, agent=NAME) if len(nodes) == 2 else str
+        self.cluster.init(edit=lambda text: fence(text) + block("kv {"))
+        *certificates, copy = block("aisctl gateway").splitlines()
+        first.shell("\n".join(certificates))
+        for node in nodes:
+            machine, pki = node.machine, "etc/kubernetes/pki"
+            if machine is not first:
+                pipe_over_ssh(copy, first, machine)
                 for file in (*first.path(pki).glob("*ca.*"), *first.path(pki).glob("sa.*")):
                     shutil.copy(file, machine.path(pki))
             version = machine.run([program("kubeadm"), "version", "-o", "short"]).strip()
@@ -187,8 +174,7 @@ class ControlPlane:
 
     def run(self, nodeid, command):
         """Run a command with this checkout's programs, and return its output."""
-        path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
-        return self.cluster[nodeid].machine.run(["env", path, *shlex.split(command)], TIMEOUT)
+        return self.cluster[nodeid].machine.shell(command)
 
     def type(self, nodeid, start):
         """Run the commands of one of the page's blocks."""
@@ -219,8 +205,7 @@ class ControlPlane:
             self.outlets.switch_on(node.name)
             self.cluster.network.plug_in(nodeid)
             node.start()
-            gateway = as_user(GATEWAY_USER, sys.executable, "-m", "aisexec_tools.gateway")
-            node.machine.daemon(gateway, "gateway")
+            node.machine.daemon(gateway_command(), "gateway")
         # A component exits if its server is absent for long, and no kubelet would start it again.
         for nodeid in nodeids:
             self.wait(lambda n=nodeid: self.run(n, "ss -Htln sport 2379"), "the gateway listens")

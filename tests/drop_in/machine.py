@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import IO, ClassVar
 
 from aisexec_tools.lab import Host
+from tests.harness.installed import PROGRAMS, system_users
+from tests.harness.machine import CLOSED, NEEDED
 from tests.harness.wait import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -28,6 +31,9 @@ OWN = (
     "var/log/pacemaker",
 )
 """These directories are private to a machine. They are stored below `Machine.directory`."""
+
+FIRST_USER = 64900
+"""The first id of the users that `add_users` creates. Debian leaves it unused."""
 
 OF_PACEMAKER = ("blackbox", "cib", "cores", "pengine")
 """Pacemaker's subdirectories of /var/lib/pacemaker."""
@@ -230,6 +236,24 @@ class Machine:
         status, output = self.call(arguments, timeout)
         assert status == 0, f"{arguments[0]} on {self}: {status}\n{output}"
         return output
+
+    def shell(self, script: str) -> str:
+        """Run a shell script with this checkout's programs, like `run`."""
+        return self.run(["env", f"PATH={PROGRAMS}:{os.environ['PATH']}", "sh", "-euc", script], 6 * TIMEOUT)
+
+    def add_users(self) -> None:
+        """From the next boot, give the machine the package's users, and let all users run this checkout."""
+        mounts = []
+        for name, line in (("passwd", "{0}:x:{1}:{1}::/:/bin/false\n"), ("group", "{0}:x:{1}:\n")):
+            added = "".join(line.format(user, uid) for uid, user in enumerate(system_users(), FIRST_USER))
+            self.path(name).write_text(added + Path("/etc", name).read_text())
+            mounts.append(("--bind", self.path(name), f"/etc/{name}"))
+        for needed in NEEDED:
+            if any(needed.is_relative_to(f"/{closed}") for closed in CLOSED):
+                self.path(f"open{needed}").mkdir(parents=True, exist_ok=True)
+                mounts.append(("--bind", needed, self.path(f"open{needed}")))
+        mounts += [("--rbind", self.path(f"open/{closed}"), f"/{closed}") for closed in CLOSED]
+        self.prepare += "".join(f"\nmount {shlex.join(map(str, words))}" for words in mounts)
 
     def end(self, program: subprocess.Popen[str], number: signal.Signals = signal.SIGTERM) -> int:
         """Send a signal to a daemon, wait for it to exit, and return its status."""

@@ -17,24 +17,28 @@ from typing import NamedTuple
 from tests.drop_in.cluster import DropInCluster
 from tests.drop_in.database import PROGRAMS
 from tests.failover.outlets import NAME, Outlets
-from tests.harness.config_file import Settings
 from tests.harness.pages import ROOT, blocks
+from tests.harness.reader import with_fencing
 from tests.harness.wait import wait_until
 
 PATRONI = os.environ.get("AISEXEC_PATRONI") or shutil.which("patroni")
 PAGE = {block.language: block.text for block in blocks([ROOT / "docs/operating/patroni.md"])}
 CONFIG = "/etc/corosync/patroni.yml"
-GATEWAY_USER = "nobody"
 FENCE_SECONDS = 4.5
 """With the agent's status calls, fencing then takes almost the 5 s that `aisexec -t` assumes."""
 TIMEOUT = 120.0
 
 
 def as_user(user, *words):
-    """Return a command for a user who may read all files, because the checkout may be private to root."""
-    capability = "+dac_read_search"
-    ids = f"--reuid={user}", f"--regid={'nogroup' if user == GATEWAY_USER else user}", "--init-groups"
-    return ["setpriv", *ids, f"--inh-caps={capability}", f"--ambient-caps={capability}", *words]
+    """Return a command that runs as a user of the machine, whose group has the same name."""
+    return ["setpriv", f"--reuid={user}", f"--regid={user}", "--init-groups", *words]
+
+
+def gateway_command():
+    """Return the command and the user of the gateway's unit."""
+    unit = (ROOT / "etc/aisexec-gateway.service").read_text()
+    user, program = (re.search(rf"^{key}(\S+)", unit, re.M)[1] for key in ("User=", "ExecStart=@SBINDIR@/"))
+    return as_user(user, os.path.join(os.path.dirname(sys.executable), program))
 
 
 class Role(NamedTuple):
@@ -115,8 +119,7 @@ class Servers:
         self.cluster.heal()
         self.cluster.network.plug_in(nodeid)
         node.start()
-        gateway = as_user(GATEWAY_USER, sys.executable, "-m", "aisexec_tools.gateway")
-        self.gateways[nodeid] = machine.daemon(gateway, "gateway")
+        self.gateways[nodeid] = machine.daemon(gateway_command(), "gateway")
         # A process id from before the boot may be in use again, which keeps PostgreSQL from starting.
         machine.path("srv/pg/data/postmaster.pid").unlink(missing_ok=True)
         patroni = as_user("postgres", PATRONI, CONFIG)
@@ -173,11 +176,14 @@ def _configure(node, outlets):
     machine.path("srv/pg").mkdir(parents=True)
     shutil.chown(machine.path("srv/pg"), "postgres", "postgres")
     machine.prepare = f"{outlets.prepare}\nmount --bind $own/srv /srv"
+    machine.add_users()
     text = PAGE["yaml"].replace("alpha", node.name).replace("192.0.2.1:", f"{machine.host.address}:")
     text = text.replace("192.0.2.0/24", "10.77.0.0/24").replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
     # The machine shares the host's devices, and its /run has no directory for PostgreSQL's sockets.
     text += '  parameters: {unix_socket_directories: /srv/pg}\nwatchdog: {mode: "off"}\n'
     machine.path(CONFIG).write_text(text)
+    machine.path(CONFIG).chmod(0o600)
+    shutil.chown(machine.path(CONFIG), "postgres")
 
 
 def page_timeouts():
@@ -189,10 +195,8 @@ def page_timeouts():
 @contextmanager
 def servers(directory):
     """Yield the running pair with aisexec's default timeouts, and a table to write to."""
-    sections = PAGE[""].replace("aisexec-gateway", GATEWAY_USER) + f"amf {{\n    fence: {NAME}\n}}\n"
-    settings = Settings(totem={}, quorum={"two_node": 1}, outlet="plug={name}", extra=sections)
     with ExitStack() as stack:
-        cluster = stack.enter_context(DropInCluster("aa", directory, settings))
+        cluster = stack.enter_context(DropInCluster("aa", directory))
         machines = {node.name: node.machine for node in cluster.nodes.values()}
 
         def switch_off(name):
@@ -204,8 +208,10 @@ def servers(directory):
         addresses = {nodeid: node.machine.host.address for nodeid, node in cluster.nodes.items()}
         client = stack.enter_context(Client(cluster.network.add_host(8), addresses))
         pair = Servers(cluster, outlets, client)
-        for nodeid, node in cluster.nodes.items():
+        for node in cluster.nodes.values():
             _configure(node, outlets)
+        cluster.init("aisctl init --name shop", lambda text: with_fencing(text, NAME) + PAGE[""])
+        for nodeid in cluster.nodes:
             pair.switch_on(nodeid)
         assert client.ask(pair.wait_synchronous(), "create table numbers (n int)", TIMEOUT) is not None
         yield pair

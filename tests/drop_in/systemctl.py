@@ -2,8 +2,8 @@
 """A minimal systemctl(1) for test machines whose process 1 is not systemd.
 
 It runs on the machine's own Python, and starts and stops units as their files describe. It honours Requires,
-PartOf, Type, EnvironmentFile and KillMode, and never restarts a unit by itself. Verbs that only concern unit
-files are passed to the real systemctl.
+PartOf, Type, User, EnvironmentFile, KillMode and an empty CapabilityBoundingSet, and never restarts a unit by
+itself. Verbs that only concern unit files are passed to the real systemctl.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
+import pwd
 import shlex
 import signal
 import socket
@@ -109,6 +110,13 @@ class Unit:
             lines.append(words)
         return lines
 
+    def privileges(self) -> list[str]:
+        """Return the command that runs the main process as the unit's user, and without capabilities."""
+        options = ["--bounding-set=-all"] if self._values.get("CapabilityBoundingSet") == [] else []
+        if user := self.last("User"):
+            options += [f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--init-groups"]
+        return ["setpriv", *options] if options else []
+
     def pid(self) -> int:
         """Return the id of the main process, or 0 if it is not running."""
         with contextlib.suppress(FileNotFoundError, ValueError):
@@ -173,7 +181,7 @@ def launch(unit: Unit) -> None:
         notify.bind(str(address))
         notify.settimeout(0.1)
         environment["NOTIFY_SOCKET"] = str(address)
-    command = unit.commands("ExecStart")[0]
+    command = unit.privileges() + unit.commands("ExecStart")[0]
     with open(STATE / f"{unit.name}.log", "ab") as log:
         process = subprocess.Popen(
             command, env=environment, cwd="/", stdin=subprocess.DEVNULL, stdout=log, stderr=log,
@@ -229,6 +237,9 @@ def main() -> int:
     """Carry out the command line and return the exit status."""
     options = [word for word in sys.argv[1:] if word.startswith("-")]
     verb, *names = [word for word in sys.argv[1:] if not word.startswith("-")] or ["list-units"]
+    if "--now" in options:
+        subprocess.run([REAL, verb, *names], env={**os.environ, "SYSTEMD_OFFLINE": "1"}, check=True)
+        verb = "start" if verb == "enable" else "stop"
     if verb in OFFLINE:
         os.execve(REAL, ["systemctl", *sys.argv[1:]], {**os.environ, "SYSTEMD_OFFLINE": "1"})
     if verb in IGNORED:

@@ -19,8 +19,9 @@ import pytest
 from aisexec_tools.lab import command
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
-from tests.drop_in.readers import NUMBERS, SUBNET, Site
+from tests.drop_in.readers import Site
 from tests.harness.disk import is_free
+from tests.harness.reader import SUBNET, init_cluster
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(1800)
@@ -57,10 +58,7 @@ service slow {
 def install_and_init(site):
     for machine in site.machines.values():
         machine.run("apt-get install --yes --no-install-recommends /root/aisexec_*.deb", 300)
-    alpha = site.machines["alpha"]
-    alpha.run("aisctl init " + " ".join(f"{name}={SUBNET}.{NUMBERS[name]}" for name in NAMES))
-    for name in NAMES[1:]:
-        alpha.run(f"scp -p /etc/corosync/corosync.conf /etc/corosync/authkey {name}:/etc/corosync/")
+    init_cluster(site.machines)
 
 
 @pytest.fixture(scope="module")

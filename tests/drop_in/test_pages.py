@@ -14,8 +14,9 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
-from tests.drop_in.readers import TIMEOUT, Page, Site, commands
+from tests.drop_in.readers import Site
 from tests.harness.pages import PAGES, ROOT, blocks
+from tests.harness.reader import CONFIG, TIMEOUT, Page, commands, init_cluster, with_fencing
 
 pytestmark = [pytest.mark.timeout(3000)]
 """The timeout includes building the package."""
@@ -28,6 +29,7 @@ YES = "y\n"
 ELSEWHERE = {
     "coming-from-keepalived": "tests/drop_in/test_keepalived.py",
     "coming-from-pacemaker": "tests/drop_in/test_agents.py and tests/unit/tools/test_amf_import.py",
+    "etcd-gateway": "tests/cluster/test_pages.py",
     "storage": "tests/vm/test_drbd.py",
     "gfs2": "tests/vm/test_gfs2.py",
     "kubernetes": "tests/drop_in/test_kubernetes.py",
@@ -58,6 +60,10 @@ def on(site: Site, names: str, script: str, keys: str = "") -> None:
     for name in names.split():
         status, output = site.machines[name].call(script, TIMEOUT, keys)
         assert status == 0, f"{script} on {name}: {status}\n{output}"
+
+
+def pair_of(site: Site) -> dict[str, debian.DebianMachine]:
+    return {name: site.machines[name] for name in ("alpha", "beta")}
 
 
 def test_installation(site: Site) -> None:
@@ -163,6 +169,7 @@ def test_reload(site: Site) -> None:
 def test_backup(site: Site) -> None:
     """Purge gamma, and rebuild it from the backup."""
     page = Page("backup", site)
+    page.type("install -m 600", "alpha")
     page.type("tar -czf", "alpha")
     on(site, "gamma", "apt-get purge --yes aisexec; rm -rf /etc/corosync /var/lib/corosync")
     Page("installation", site).type("apt-get install ./aisexec", "gamma", keys=YES)
@@ -170,9 +177,18 @@ def test_backup(site: Site) -> None:
     page.type("tar -xzf", "gamma")
     page.type("systemctl restart corosync", "gamma")
     page.type("corosync-quorumtool", SERVERS, see=THREE)
-    for command in ("backup", "restore", "list", "show", "show"):
-        page.skip(f"aisctl state {command}", "needs durable state: tests/cluster/test_stored_state.py")
+    while page.left:
+        page.skip(page.left[0], "needs durable state: tests/cluster/test_pages.py")
     page.end()
+
+
+def test_gateway(site: Site) -> None:
+    """This tests the unit's sandbox. tests/cluster/test_pages.py runs the whole page."""
+    page = Page("etcd-gateway", site)
+    page.add_to_copy(page.block("kv {"), "alpha")
+    page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes"})
+    page.type("systemctl enable --now aisexec-gateway", SERVERS)
+    page.type("journalctl -u aisexec-gateway", SERVERS, see="http://127.0.0.1:2379")
 
 
 def test_services(site: Site) -> None:
@@ -229,11 +245,11 @@ def test_c_examples_compile(site: Site) -> None:
 
 def test_quorum_device(site: Site) -> None:
     on(site, "gamma", "systemctl disable --now corosync")
-    on(site, "alpha beta", "systemctl stop corosync; rm -f /etc/corosync/amf.conf")
+    on(site, "alpha beta", "systemctl stop corosync; rm /etc/corosync/*.conf /etc/corosync/authkey")
     page = Page("quorum-device", site)
     page.type("apt-get install corosync-qnetd", "witness", keys=YES)
     page.type_at_once("apt-get install corosync-qdevice", "alpha beta", keys=YES)
-    page.write("totem {", "/etc/corosync/corosync.conf", "alpha beta")
+    init_cluster(pair_of(site), page.command("aisctl init"))
     page.type("corosync-qdevice-net-certutil -Q", "alpha")
     page.type("systemctl enable --now corosync-qnetd", "witness")
     page.type("systemctl enable --now corosync  ", "alpha beta")
@@ -248,19 +264,18 @@ def test_quorum_device(site: Site) -> None:
 def test_two_servers(site: Site) -> None:
     """These machines have no fence device, so the test uses manual fencing."""
     page = Page("two-servers", site)
-    # The fencing page has the same node list, with the fence options added.
-    config = re.sub(r"^nodelist \{.*?^\}\n", "", page.block("totem {"), flags=re.M | re.S)
-    config += Page("fencing", site).block("amf {")
-    for name in ("alpha", "beta"):
-        site.machines[name].path("/etc/corosync/corosync.conf").write_text(config)
+    on(site, "alpha beta", "systemctl disable --now corosync-qdevice; systemctl stop corosync")
+    on(site, "alpha beta", f"rm {CONFIG} /etc/corosync/authkey")
+    agent = re.search("fence: (fence_.*)", Page("fencing", site).block("amf {"))
+    assert agent is not None
+    init_cluster(pair_of(site), page.command("aisctl init --name"), lambda text: with_fencing(text, agent[1]))
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
     assert "/dev/drbd0" in found
     assert "postgresql@15-main.service" in found
     assert "fence_ipmilan" in found
 
-    on(site, "alpha beta", "systemctl disable --now corosync-qdevice; systemctl stop corosync")
-    on(site, "alpha beta", r"sed -i -e '/fence: ip/d' -e '/^amf {/,/^}/d' /etc/corosync/corosync.conf")
+    on(site, "alpha beta", r"sed -i -e '/fence: plug/d' -e '/^amf {/,/^}/d' /etc/corosync/corosync.conf")
     for name in ("alpha", "beta"):
         site.machines[name].path("/etc/corosync/amf.conf").write_text(SLEEPER)
     page.type("systemctl enable --now corosync", "alpha beta")
@@ -313,24 +328,18 @@ def test_patroni(release: str, tmp_path: Path) -> None:
         page = Page("patroni", site)
         Page("installation", site).type_at_once("apt-get install ./aisexec", both, keys=YES)
         page.type("systemctl disable --now postgresql", both)
-        cluster = Page("two-servers", site).block("totem {")
-        on(site, "alpha", "corosync-keygen")
-        key = site.machines["alpha"].path("/etc/corosync/authkey").read_bytes()
-        on(site, "beta", "install -m 400 /dev/null /etc/corosync/authkey")
-        site.machines["beta"].path("/etc/corosync/authkey").write_bytes(key)
+        init_cluster(site.machines, Page("two-servers", site).command("aisctl init --name"))
+        Page("two-servers", site).type_at_once("systemctl enable --now corosync", both)
+        Page("quorum", site).type("corosync-quorumtool", both, see="Nodes:            2")
+        page.add_to_copy(page.block("kv {"), "alpha")
+        page.type_with("aisctl config apply", "alpha", {"apply": "apply --yes corosync.conf"})
         for name, machine in site.machines.items():
-            machine.path("/etc/corosync/corosync.conf").write_text(cluster + page.block("kv {"))
             config = page.block("scope:").replace("alpha", name)
             config = config.replace("192.0.2.1:", f"{machine.host.address}:")
             programs = machine.run("echo /usr/lib/postgresql/*/bin").strip()
             config = config.replace("/usr/lib/postgresql/15/bin", programs)
             machine.path("/etc/patroni/config.yml").write_text(config)
-
-        # Only root may read beta's configuration.
-        nodes = cluster[cluster.index("nodelist {") : cluster.index("quorum {")]
-        site.machines["beta"].path("/etc/corosync/gateway.conf").write_text(nodes + page.block("kv {"))
-        options = Page("etcd-gateway", site).command("AISEXEC_GATEWAY_OPTIONS=")
-        on(site, "beta", f"chmod 600 /etc/corosync/corosync.conf; echo '{options}' >>/etc/default/aisexec")
+            machine.run("chown postgres /etc/patroni/config.yml; chmod 600 /etc/patroni/config.yml")
 
         page.type_at_once("systemctl enable --now corosync aisexec-gateway", both)
         on(site, both, "install -d -o postgres /srv/pg; mkdir /etc/systemd/system/patroni.service.d")

@@ -15,8 +15,9 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.debian import DebianMachine
-from tests.drop_in.readers import TIMEOUT, Page, Site
+from tests.drop_in.readers import Site
 from tests.harness.pages import PAGES, ROOT, blocks
+from tests.harness.reader import TIMEOUT, Page
 from tests.harness.wait import wait_until
 
 pytestmark = [pytest.mark.timeout(3000)]

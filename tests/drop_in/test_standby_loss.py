@@ -18,20 +18,10 @@ TIMEOUT = 60.0
 
 def configure(cluster: DropInCluster) -> None:
     """Give both nodes the files of `aisctl init`. The test's qnetd has no certificates."""
-    first = cluster[1].machine
-    first.boot()
-    nodes = [f"{node.name}={node.machine.host.address}" for node in cluster.nodes.values()]
-    first.run(
-        [Path(sys.executable).with_name("aisctl"), "init", "--force", "--quorum-device", ADDRESS, *nodes]
-    )
-    text = first.path("etc/corosync/corosync.conf").read_text().replace("net {", "net {\ntls: off")
-    text = text.replace("to_stderr: no", "to_stderr: yes").replace("to_syslog: yes", "to_syslog: no")
+    command = f"aisctl init --quorum-device {ADDRESS}"
+    cluster.init(command, lambda text: text.replace("net {", "net {\ntls: off"))
     for node in cluster.nodes.values():
-        node.machine.path("etc/corosync/corosync.conf").write_text(text)
         node.machine.path("etc/corosync/amf.conf").write_text(SERVICE)
-    key = cluster[2].machine.path("etc/corosync/authkey")
-    key.write_bytes(first.path("etc/corosync/authkey").read_bytes())
-    key.chmod(0o400)
 
 
 @pytest.mark.parametrize("standby", [1, 2])

@@ -17,7 +17,8 @@ from aisexec.version import OLDEST_PEER
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for, released_package, this_release
 from tests.drop_in.debian import DebianMachine
-from tests.drop_in.readers import NUMBERS, SUBNET, Page, Site, file_name
+from tests.drop_in.readers import Site, file_name
+from tests.harness.reader import NUMBERS, SUBNET, Page
 from tests.harness.released import PREVIOUS
 from tests.harness.wait import wait_until
 

@@ -16,7 +16,15 @@ from tests.harness.log_file import LogFile
 from tests.harness.node import ROOT, START_TIMEOUT, TIMEOUT
 from tests.harness.wait import wait_until
 
-PRIVATE = ("etc", "run", "var/lib", "tmp")
+NEEDED = sorted({ROOT, Path(sys.prefix), Path(sys.base_prefix)})
+"""The checkout and Python."""
+
+CLOSED = sorted(
+    {str(place)[1:] for needed in NEEDED for place in needed.parents if not place.stat().st_mode & 0o001}
+)
+"""The directories, such as /root, that hide those from other users. A machine replaces them by open ones."""
+
+PRIVATE = tuple(dict.fromkeys(["etc", "run", "var/lib", "var/log", "root", *CLOSED, "tmp"]))
 """The directories that each machine has for itself. /tmp is mounted last, because it holds the others."""
 
 
@@ -69,6 +77,7 @@ class Machine:
     """
 
     def __init__(self, host: Host, directory: Path, users: Mapping[str, int]) -> None:
+        self.host = host
         self.address = host.address
         self.directory = directory
         self._terminals: list[Terminal] = []
@@ -85,7 +94,7 @@ class Machine:
 
     def _create_files(self, users: Mapping[str, int]) -> None:
         for name in (*PRIVATE, "etc/corosync", "terminals"):
-            (self.directory / name).mkdir(parents=True)
+            (self.directory / name).mkdir(parents=True, exist_ok=True)
         self.path("/tmp").chmod(0o1777)
         self.write("/etc/passwd", "".join(f"{name}:x:{n}:{n}::/tmp:/bin/sh\n" for name, n in users.items()))
         self.write("/etc/group", "".join(f"{name}:x:{n}:\n" for name, n in users.items()))
@@ -97,7 +106,7 @@ class Machine:
         # all machines.
         mounts = [["-t", "tmpfs", "none", place] for place in ("/dev/shm", "/sys/fs/cgroup")]
         # The checkout and Python must stay visible if they are below a private directory.
-        for needed in sorted({ROOT, Path(sys.prefix), Path(sys.base_prefix)}):
+        for needed in NEEDED:
             if any(needed.is_relative_to(f"/{name}") for name in PRIVATE):
                 self.path(str(needed)).mkdir(parents=True, exist_ok=True)
                 mounts.append(["--bind", str(needed), str(self.path(str(needed)))])
@@ -113,9 +122,12 @@ class Machine:
         self.path(name).parent.mkdir(parents=True, exist_ok=True)
         self.path(name).write_text(text)
 
+    def enter(self) -> list[str]:
+        """Return the command that runs another one on the machine."""
+        return ["nsenter", f"--target={child_of(self._holder.pid)}", "--mount", "--net", "--ipc", "--pid"]
+
     def start(self, command: str, user: str = "root") -> Terminal:
         """Start a command in /tmp. It is split into words as by a shell."""
-        enter = ["nsenter", f"--target={child_of(self._holder.pid)}", "--mount", "--net", "--ipc", "--pid"]
         # AMF components must answer within 100 ms, even while other tests keep the processors busy.
         priority = [] if user == "root" else ["chrt", "--rr", "1"]
         become = ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
@@ -125,7 +137,7 @@ class Machine:
         path = self.directory / "terminals" / str(len(self._terminals))
         with path.open("a") as output:
             process = subprocess.Popen(
-                [*enter, *priority, *become, *defaults, *shlex.split(command)],
+                [*self.enter(), *priority, *become, *defaults, *shlex.split(command)],
                 env=environment,
                 text=True,
                 stdin=subprocess.PIPE,
