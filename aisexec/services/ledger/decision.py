@@ -126,6 +126,10 @@ def decide(facts: Facts, now: float) -> Decision:
     # The other nodes may have ended this node's maintenance while its disk was full. They cannot have changed
     # what it keeps, because a proof-only charter is dropped only after all disks have its successor.
     unleased = charters.unleased_for(here) if facts.are_charters_current else charters.kept_by(here)
+    # A disk that has missed the beginning of maintenance brings back an older charter. That does not end the
+    # maintenance, because no term can drop the newer charter before this node has taken a lease again.
+    if Use.SERVICES in facts.unleased and any(here in one.unleased for one in charters.each):
+        unleased |= Use.SERVICES
     decision = Decision(
         is_deciding=not ring.is_decided,
         accepts_commands=ring.has_term,

@@ -223,6 +223,7 @@ class Ledger(Service):
         self._read_wish()
         self._record_times(facts.nodeid, facts.services.times)
         decision = decide(facts, self.context.now)
+        facts.unleased = decision.unleased & ~decision.kept
         # Record the releases, so that neither a reload nor a continuing term revokes them.
         if decision.term is not None:
             waits = tuple(one.wait for one in decision.absences.values())

@@ -237,6 +237,8 @@ class Facts:
     """
     are_charters_current: bool = False
     """False while the charters come from the disk alone, which may have missed a commit (rule CHANGE)."""
+    unleased: Use = Use.NONE
+    """The uses that maintenance exempted from the lease at this node's last decision."""
     lineage: int = 0
     """A counter that increases with each new term, unless that term continues this node's own last term."""
     is_quorate: bool = False
