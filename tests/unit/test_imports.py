@@ -19,7 +19,6 @@ BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
         "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "limits", "state_keys",
-        "steps",
         "steps", "votes",
     )
 }
