@@ -238,3 +238,14 @@ def test_what_if_promises_no_fence_if_only_the_lost_node_knows_the_devices():
     alpha.options = replace(alpha.options, keys={**alpha.options.keys, **AGENT})
     assert cluster.start().runs("web", "alpha")
     assert cluster.what_if("alpha")[0].presence == Release.OPERATOR
+
+
+def test_durable_state_is_not_given_up_while_a_confirmation_would_resume_it():
+    cluster = Failover(WEB, 2, {"ckpt.durable": text("*")}, quorum=TWO).start()
+    cluster.pass_time(2)
+    cluster.node("beta").power_off()
+    cluster.pass_time(20)
+    durable = cluster.health().durable
+    assert (durable.state, durable.advice) == (Health.FAILED, bring_back("beta") | confirm_off("beta"))
+    take(cluster, durable.advice.alternatives[-1])
+    assert cluster.health().durable.state is Health.HEALTHY

@@ -238,7 +238,12 @@ class Explanations:
 
     def describe_durable_wait(self, absent: str, lost: str) -> tuple[str, Advice]:
         """Return why durable state waits, and what to do. See `describe_wait` in aisexec_ipc.state_keys."""
-        return describe_wait(absent, lost, self._fences.name_of, self.is_removed)
+        reason, advice = describe_wait(absent, lost, self._fences.name_of, self.is_removed)
+        # Proof that a node is off may end the wait with all data, so it comes before giving the node up.
+        for nodeid in self._fences.decision.awaited(Use.DURABLE):
+            if str(nodeid) in absent.split() and Use.DURABLE in self._if_lost(nodeid).needs_proof:
+                return reason, self.way_out(nodeid)
+        return reason, advice
 
     # Advice about absent nodes.
 
