@@ -173,6 +173,12 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
         *BORDER,
     },
+    # The simulated operator runs the real commands, on clusters with real configuration files.
+    "aisexec_tools.sim.operations": {
+        "aisexec.config", "aisexec.journal", "aisexec.loop.compared", "aisexec.services",
+        "aisexec_ipc.steps", "aisexec_ipc.waiting", "aisexec_tools.aisctl", "aisexec_tools.common.stored",
+        "aisexec_tools.corosync.quorumtool", "aisexec_tools.sim", *SHARED, *BORDER,
+    },
     "aisexec.diagnostics": {
         "aisexec.config.model",
         "aisexec.totem.types",
@@ -443,6 +449,7 @@ COMMANDS_OF_SIM = (
     "aisexec_tools.sim.rehearsal.main",
     "aisexec_tools.sim.__main__",
     "aisexec_tools.sim.cluster.large",
+    "aisexec_tools.sim.operations.terminal",  # it replaces the commands' clock and their standard streams
 )
 
 

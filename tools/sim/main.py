@@ -28,7 +28,7 @@ from typing import TextIO
 
 from aisexec.version import VERSION
 from aisexec_tools.sim.cluster.history import History
-from aisexec_tools.sim.cluster.run import Result, Simulation, run
+from aisexec_tools.sim.cluster.run import Result, run, simulation_of
 from aisexec_tools.sim.options import (
     CPU_TIME_LIMIT,
     FAILED,
@@ -291,7 +291,7 @@ class Command:
         try:
             text = sys.stdin.read() if name == "-" else Path(name).read_text(encoding="utf-8")
             plan = parse(parse(text).text())  # round the times as a written plan does
-            Simulation(plan, trace=False)  # validates all steps
+            simulation_of(plan, trace=False)  # validates all steps
         except OSError as error:
             raise UsageError(f"{name}: {error.strerror}") from None
         except ValueError as error:

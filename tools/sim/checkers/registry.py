@@ -22,6 +22,7 @@ from aisexec_tools.sim.checkers import (
     liveness,
     minority_first,
     newcomers,
+    next_steps,
     one_moment,
     pacing,
     quorum,
@@ -33,9 +34,12 @@ from aisexec_tools.sim.checkers import (
     short_outages,
     synchronisation,
     transitional_configuration,
+    true_health,
     virtual_synchrony,
 )
 from aisexec_tools.sim.cluster.history import History
+from aisexec_tools.sim.services.amf import fenced, maintained, one_active, one_mount
+from aisexec_tools.sim.services.lck import exclusion
 from aisexec_tools.sim.services.registry import SERVICES
 
 Checker = Callable[[History], None]
@@ -61,6 +65,8 @@ ALL: tuple[Checker, ...] = (
     group_delivery.check,
     *guard_rules.CHECKERS,
     *(check for service in SERVICES.values() for check in service.checkers),
+    true_health.check,
+    next_steps.check,
     ledger_progress.check,
     short_outages.check,
     newcomers.check,
@@ -74,3 +80,20 @@ ALL: tuple[Checker, ...] = (
     boundedness.check,
 )
 """Checkers of basic properties run first, because a wrong configuration makes messages look wrong too."""
+
+WITH_OPERATOR: tuple[Checker, ...] = (
+    transitional_configuration.check,
+    configuration_agreement.check,
+    agreed_order.check,
+    virtual_synchrony.check,
+    safe_delivery.check,
+    *guard_rules.CHECKERS,
+    exclusion.check,
+    one_active.check,
+    one_mount.check,
+    fenced.check,
+    maintained.check,
+    next_steps.check,
+    true_health.check,
+)
+"""The checkers for a plan with an operator. The others assume a fixed nodelist, or a run that settles."""

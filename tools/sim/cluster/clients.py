@@ -128,12 +128,12 @@ class Clients:
             for action in actions:
                 self.run_on_program(pid, service, action)
 
-    def connect(self, pid: int, service: str) -> None:
-        """Connect a program now, if the daemon admits it."""
+    def connect(self, pid: int, service: str, kind: type[Program] | None = None) -> None:
+        """Connect a program now, if the daemon admits it. By default it is the service's own client."""
         if self._node.up and not self._node.paused:
-            self._node.process.do(lambda: self._connect(pid, service))
+            self._node.process.do(lambda: self._connect(pid, service, kind))
 
-    def _connect(self, pid: int, service: str) -> None:
+    def _connect(self, pid: int, service: str, kind: type[Program] | None = None) -> None:
         node = self._node
         creds, runner = Credentials(pid, 0, 0), node.runner
         if (pid >= FIRST_LAUNCHED and self.program(pid)) or runner.admit(service, creds):
@@ -144,7 +144,7 @@ class Clients:
         connection = runner.server.connect(service, creds, cast("Any", socket), rings, str(pid))
         client.connection = connection
         self._connected[connection.id] = client
-        program = PROGRAMS[service](node.world, node.incarnation, connection.id, pid)
+        program = (kind or PROGRAMS[service])(node.world, node.incarnation, connection.id, pid)
         self.programs[connection.id] = program
         program.woken = client.wake
         client.dispatch_events()

@@ -190,6 +190,15 @@ class Disk:
         segments = {n: bytes(data[: self._unreadable.get(n)]) for n, data in self._synced.items()}
         return Stored(segments, self._random.getrandbits(64), dict.fromkeys(self._unreadable, UNREADABLE))
 
+    def peek(self) -> Stored:
+        """Return the synced part of the journal, without an effect on the disk."""
+        return Stored({number: bytes(data) for number, data in self._synced.items()}, 0)
+
+    def replace_journal(self, number: int, content: bytes) -> None:
+        """Make this segment the whole journal, as the restore of a backup does."""
+        self._finish(DropSegments(tuple(self._synced)))
+        self._finish(NewSegment(number, content, len(content)))
+
     def perform(self, step: Step, done: Callable[[str | None], None]) -> None:
         """Perform a journal step and then call `done`, unless a power cut or a restart comes first."""
         delay = max(0.0, self._slow_until - self._clock.now) + self._random.uniform(0.0, SYNC_TIME)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from aisexec.icmap import Value, text
 from aisexec.totem.types import RingId
+from aisexec_tools.sim.operations.logbook import Entry
 
 Incarnation = tuple[int, int]
 """An incarnation of a node: its nodeid and the number of its earlier starts."""
@@ -404,6 +405,8 @@ class History:
     steps: list[tuple[float, str, tuple[str, ...]]] = field(default_factory=list)
     """The time, the verb and the arguments of each step that was executed."""
     forecasts: list[Forecast] = field(default_factory=list)
+    logbook: list[Entry] = field(default_factory=list)
+    """What the operator has seen and done, in a plan that has one."""
     drift: float = 0.0
     """The most by which a node's clock runs fast or slow, as a fraction."""
     early_consensus: bool = False

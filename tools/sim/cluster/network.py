@@ -58,7 +58,7 @@ class Fault:
 class Network(Agenda):
     """The simulated nodes, the frames in flight between them, and the clock."""
 
-    node_type = Node
+    node_type: type[Node] = Node
 
     def __init__(
         self,

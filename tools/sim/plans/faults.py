@@ -10,6 +10,7 @@ from aisexec_tools.sim.plans import restarts
 from aisexec_tools.sim.plans.callback_faults import draw_callback_fault
 from aisexec_tools.sim.plans.disks import with_disk
 from aisexec_tools.sim.plans.leases import draw_short_outages
+from aisexec_tools.sim.plans.operations import draw_operations
 from aisexec_tools.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec_tools.sim.plans.service_work import (
     early_programs,
@@ -55,6 +56,7 @@ PROFILES = {
     "silences": "early consensus, under single failures or with the faults of other profiles",
     "leases": "single nodes are cut off or paused, and are back within a separate lease",
     "unlisted": "no nodelist: the nodes learn each other, under the faults of other profiles",
+    "operator": "an operator changes a cluster from `aisctl init`, and then follows its status",
 }
 
 _FOR_SERVICES = {
@@ -151,6 +153,8 @@ class PlanContext:
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
     """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
+    if profile == "operator":
+        return draw_operations(seed, nodes)
     plan = with_drawn_early_token(_draw_plan(seed, nodes, profile))
     plan = with_disk(plan) if profile in ("amf", "world") else plan
     return restarts.with_restarts(plan) if profile in restarts.PROFILES else plan

@@ -37,6 +37,7 @@ from aisexec_ipc.layouts.cpg import Reason
 from aisexec_ipc.server.connection import Connection
 from aisexec_tools.sim.cluster.watched import WatchedExecutive
 from aisexec_tools.sim.guard.mutations import MUTATIONS as GUARD_MUTATIONS
+from aisexec_tools.sim.operations.mutations import MUTATIONS as OPERATOR_MUTATIONS
 from aisexec_tools.sim.plans import ledger_faults
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 from aisexec_tools.sim.services.registry import SERVICES
@@ -47,6 +48,7 @@ for _service in SERVICES.values():
     MUTATIONS.update(_service.mutations)
 MUTATIONS.update(ledger_faults.MUTATIONS)
 MUTATIONS.update(GUARD_MUTATIONS)
+MUTATIONS.update(OPERATOR_MUTATIONS)
 
 
 def _visited_by(change: Callable[[Core, wire.OrfToken], wire.OrfToken]) -> Patches:

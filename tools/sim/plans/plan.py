@@ -41,6 +41,26 @@ SERVICE_VERBS: dict[str, str] = {
 }
 """The usage text of each verb for clients of the services other than CPG."""
 
+VOTER_FILES = ("same", "no-amf", "disabled", "no-fence")
+"""How a voter's files differ: not at all, no amf.conf, `amf.mode: disabled`, or no fence settings."""
+
+OPERATOR_VERBS: dict[str, str] = {
+    "spare": "NODE: the machine is not in the cluster until it is added",
+    "voter": f"NODE {'|'.join(VOTER_FILES)}: the node runs no services, and starts with such files",
+    "destroy": "NODE: lose the machine permanently",
+    "cable": "NODE out|in: disconnect the node from the cluster network, or reconnect it",
+    "space": "NODE full|free: fill the node's state disk, or free space on it",
+    "board": "NODE broken|repaired: make the node's fence device unreachable, or repair it",
+    "reinstall": "NODE: power the machine off, and start it with an empty state directory",
+    "maintenance": "NODE on|off: run `aisctl maintenance` on the node",
+    "expect": "NODE: run `corosync-quorumtool -e` on the node, if all absent nodes are destroyed",
+    "add": "NODE MEMBER: run `aisctl node add` on NODE, and start the spare MEMBER with NODE's files",
+    "remove": "NODE MEMBER: shut MEMBER down permanently, and run `aisctl node remove` on NODE",
+    "backup": "NODE: back up the node's durable state",
+    "restore": "new|same: stop all nodes, restore that backup on new disks or the same, and start them",
+}
+"""The usage text of each verb that needs the line `init`. Faults among them outlast `heal`."""
+
 VERBS: dict[str, tuple[int, str]] = {
     # faults
     "crash": (1, "NODE: kill the daemon; its disk is kept"),
@@ -93,7 +113,10 @@ VERBS: dict[str, tuple[int, str]] = {
     "pieces": (4, "NODE PID COUNT SIZE: multicast one message in COUNT fragments of SIZE bytes"),
     "raw": (4, "NODE COUNT SIZE agreed|safe: submit messages directly to Totem, bypassing CPG"),
     "use": (3, f"NODE PID SERVICE: connect a client to one of {', '.join(SERVICES)}"),
-    **{verb: (len(usage.partition(":")[0].split()), usage) for verb, usage in SERVICE_VERBS.items()},
+    **{
+        verb: (len(usage.partition(":")[0].split()), usage)
+        for verb, usage in (SERVICE_VERBS | OPERATOR_VERBS).items()
+    },
 }
 
 
@@ -172,6 +195,21 @@ class Votes:
 
 
 @dataclass(frozen=True)
+class Setup:
+    """A cluster that runs with the files of `aisctl init`, and the habits of its operator. 1 means yes."""
+
+    fence: float = 0.0
+    device: float = 0.0
+    """1 for `--quorum-device`."""
+    disk: float = 0.0
+    """1 adds a service with an exclusive disk."""
+    tidy: float = 0.0
+    """1 if the operator also takes the steps that are left once the cluster serves."""
+    hasty: float = 0.0
+    """1 if the operator takes the last alternative that is possible, instead of the first."""
+
+
+@dataclass(frozen=True)
 class Plan:
     """The cluster, network and steps of one run."""
 
@@ -188,6 +226,8 @@ class Plan:
     """The time at which all faults are removed, in seconds."""
     steps: tuple[Step, ...] = ()
     """The steps, sorted by time."""
+    setup: Setup | None = None
+    """With a setup, configuration files replace `timeouts`, `votes` and `keys`, and an operator is there."""
 
     @property
     def aisexec_nodes(self) -> tuple[int, ...]:
@@ -219,6 +259,8 @@ class Plan:
             lines.append(" ".join(("quorum", *(f"{k}={v!r}" for k, v in vars(self.votes).items() if v))))
         if self.keys:
             lines.append("keys " + " ".join(f"{k}={v}" for k, v in self.keys.items()))
+        if self.setup is not None:
+            lines.append(" ".join(("init", *(f"{k}={v:g}" for k, v in vars(self.setup).items() if v))))
         lines.append(f"heal {self.heal!r}")
         lines.extend(map(str, self.steps))
         return "\n".join(lines) + "\n"
@@ -233,7 +275,7 @@ def parse(text: str) -> Plan:
         if not words or words[0].startswith("#"):
             continue
         try:
-            if words[0] in ("seed", "nodes", "network", "timeouts", "quorum", "keys", "heal"):
+            if words[0] in ("seed", "nodes", "network", "timeouts", "quorum", "keys", "init", "heal"):
                 head[words[0]] = words[1:]
             else:
                 steps.append(_step(words))
@@ -260,6 +302,11 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
         raise ValueError(f"unknown quorum setting; choose from {', '.join(vars(Votes()))}")
     if votes is not None and votes.get("tie_breaker", 0) not in (0, 1, 2):
         raise ValueError("tie_breaker must be 1 (lowest) or 2 (highest)")
+    setup = _pairs(head.get("init", []))
+    if set(setup) - vars(Setup()).keys():
+        raise ValueError(f"unknown init setting; choose from {', '.join(vars(Setup()))}")
+    if "init" in head and head.keys() & {"timeouts", "quorum", "keys"}:
+        raise ValueError("init replaces the lines timeouts, quorum and keys")
     return Plan(
         seed=int(head["seed"][0]),
         nodes=nodes,
@@ -269,6 +316,7 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
         keys={key: value for key, _, value in (word.partition("=") for word in head.get("keys", []))},
         heal=float(head["heal"][0]),
         steps=tuple(sorted(steps, key=lambda step: step.at)),
+        setup=Setup(**setup) if "init" in head else None,
     )
 
 

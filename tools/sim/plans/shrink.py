@@ -105,7 +105,7 @@ def _without_a_node(plan: Plan) -> Iterator[Plan]:
     """Yield the plan without each node, highest id first, since the lowest is usually the representative."""
     if len(plan.nodes) < 2:
         return
-    for node in reversed(plan.nodes):
+    for node in reversed(plan.nodes if plan.setup is None else plan.nodes[-1:]):  # `init` numbers its nodes
         steps = (_forget(step, node) for step in plan.steps)
         kept = tuple(other for other in plan.nodes if other != node)
         yield replace(plan, nodes=kept, steps=tuple(step for step in steps if step is not None))
@@ -137,6 +137,8 @@ def _simpler_environment(plan: Plan) -> Iterator[Plan]:
         for name in vars(plan.votes):
             one: dict[str, float] = {name: getattr(Votes(), name)}
             yield replace(plan, votes=replace(plan.votes, **one))
+    if plan.setup is not None:
+        yield from (replace(plan, setup=replace(plan.setup, **{name: 0.0})) for name in vars(plan.setup))
     if plan.timeouts:
         yield replace(plan, timeouts={})
     for name in sorted(plan.timeouts):

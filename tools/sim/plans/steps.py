@@ -11,7 +11,15 @@ from aisexec_ipc.votes import TieBreaker
 from aisexec_tools.sim.cluster.history import NetworkFault
 from aisexec_tools.sim.cluster.knet import KnetNetwork
 from aisexec_tools.sim.cluster.network import Fault, Network
-from aisexec_tools.sim.plans.plan import SERVICE_VERBS, Plan, PlanError, Step, check_argument, parameters
+from aisexec_tools.sim.plans.plan import (
+    OPERATOR_VERBS,
+    SERVICE_VERBS,
+    Plan,
+    PlanError,
+    Step,
+    check_argument,
+    parameters,
+)
 from aisexec_tools.sim.programs.program import Program
 from aisexec_tools.sim.services.amf.cluster import EDITIONS, edited
 from aisexec_tools.sim.services.amf.forecasts import note_step
@@ -57,7 +65,7 @@ class StepRunner:
     def _do(self, step: Step, action: Callable[[], None]) -> None:
         self.network.mark(None, "work" if step.verb in _WORK else "fault", str(step).split(" ", 1)[1])
         self.network.history.steps.append((self.network.now, step.verb, step.arguments))
-        if "amf" in self.network.services:
+        if "amf" in self.network.services and self.plan.setup is None:
             note_step(self.network, self.plan, step)
         action()
 
@@ -225,6 +233,8 @@ class StepRunner:
         if release not in ("previous", "current"):
             raise ValueError("the release must be previous or current")
         return lambda: setattr(node, "is_previous_release", release == "previous")
+    def _needs_operator(self, step: Step) -> Callable[[], None]:
+        raise ValueError(f"{step.verb} needs an operator: add the line 'init'")
 
     def _token(self, step: Step) -> Callable[[], None]:
         node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
@@ -397,4 +407,5 @@ _ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
     "pieces": StepRunner._program,
     "raw": StepRunner._raw,
     **dict.fromkeys(SERVICE_VERBS, StepRunner._program),
+    **dict.fromkeys(OPERATOR_VERBS, StepRunner._needs_operator),
 }

@@ -25,7 +25,7 @@ from aisexec.config.types.lease_length import STOPPING, lease_length
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.config.uidgid import UidGid
 from aisexec.totem.settings import Settings
-from aisexec_tools.sim.rehearsal.files import Files
+from aisexec_tools.sim.rehearsal.files import File, Files
 from aisexec_tools.sim.rehearsal.relations import related
 
 NODES_MAX: Final = 32
@@ -145,7 +145,7 @@ class ClusterModel:
 
 def read(files: Files) -> tuple[Loaded, ClusterModel | None]:
     """Parse the files. The model is None if there are errors, which the first result then lists."""
-    loaded = _load(files)
+    loaded = load_texts(files.corosync, files.amf)
     listed = loaded.values.one("nodelist").all("node")
     if loaded.readable and not loaded.errors:
         _check_size(loaded, listed)
@@ -163,10 +163,10 @@ def model_of(files: Files) -> ClusterModel | None:
     return read(files)[1]
 
 
-def _load(files: Files) -> Loaded:
+def load_texts(corosync: File, services: File | None) -> Loaded:
     """Parse and validate in-memory files, as aisexec.config.load does for files on disk."""
-    name, problems = files.corosync.name, Problems()
-    root, syntax = parse(files.corosync.text, name)
+    name, problems = corosync.name, Problems()
+    root, syntax = parse(corosync.text, name)
     values, wrong = validate(root)
     readable = not syntax.errors
     problems.found += syntax.found + (wrong.found if readable else [])
@@ -174,7 +174,7 @@ def _load(files: Files) -> Loaded:
     if readable:
         check_sections(root, problems)
         check_values(values, problems)
-        amf = parse_amf(files.amf.text, files.amf.name, problems)
+        amf = None if services is None else parse_amf(services.text, services.name, problems)
     return Loaded(name, root, values, UidGid(), amf, problems, readable)
 
 
@@ -200,14 +200,15 @@ def _each(loaded: Loaded, listed: Sequence[Values]) -> list[Effective] | None:
 
     for node in listed:
         texts = [text for link in range(8) if (text := node.value(f"ring{link}_addr"))]
-        config = effective(loaded, _machine(node.value("name") or (texts or [""])[0], texts, resolve))
+        config = effective(loaded, machine_with(node.value("name") or (texts or [""])[0], texts, resolve))
         if config is None:
             return None
         found.append(config)
     return found
 
 
-def _machine(name: str, texts: Sequence[str], resolve: object) -> Machine:
+def machine_with(name: str, texts: Sequence[str], resolve: object) -> Machine:
+    """Return a machine with this host name and these addresses, on which everything is installed."""
     addresses = [
         Address(f"eth{place}", IFF_UP, resolve(text)[0], 24)  # type: ignore[operator]
         for place, text in enumerate(texts)

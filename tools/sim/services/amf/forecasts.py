@@ -45,7 +45,7 @@ def note_step(network: Network, plan: Plan, step: Step) -> None:
                 lost,
                 row.label,
                 row.after / 1000,
-                _slowness(network, plan, is_fenced=row.presence == Release.FENCE),
+                slowness(network, plan, is_fenced=row.presence == Release.FENCE),
                 min(now + times[0], plan.heal) if times else inf,
             )
             for row in rows
@@ -65,7 +65,7 @@ def _lost_by(step: Step, members: tuple[int, ...]) -> Iterator[int]:
             yield from (int(side[0]) for side in sides if len(side) == 1)
 
 
-def _slowness(network: Network, plan: Plan, *, is_fenced: bool) -> float:
+def slowness(network: Network, plan: Plan, *, is_fenced: bool) -> float:
     """Return the seconds that the simulated network and devices take, and that `what-if` leaves out."""
     profile, arbiter = plan.network, network.arbiter
     seconds = ROTATIONS * len(plan.nodes) * (profile.latency + profile.spread * (1 + 50 * profile.tail))

@@ -1,13 +1,14 @@
-"""Checks that no component is stopped on a node in maintenance."""
+"""Checks that no component is stopped on a node in maintenance, and that no such node is fenced."""
 
 from __future__ import annotations
 
 from aisexec_ipc.errors import CsError
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import name
-from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
+from aisexec_tools.sim.cluster.components import IN_MAINTENANCE, MAINTENANCE_GRACE_TIME
 from aisexec_tools.sim.cluster.history import History, Notified, Violation
 from aisexec_tools.sim.cluster.machine import host_name
+from aisexec_tools.sim.operations.logbook import Command, Fenced
 from aisexec_tools.sim.services.amf.cluster import EDITED, SA_AWARE
 
 PROPERTY = "maintenance"
@@ -17,6 +18,7 @@ def check(history: History) -> None:
     """Check the guards' records. SA-aware components stop with their executive, and a reload stops what it
     removes or changes, so those are exempt.
     """
+    _check_fences(history)
     for record in history.records if not history.corrupted else ():
         if isinstance(record, Notified) and record.event == "ended" and IN_MAINTENANCE in record.content[1:]:
             component = record.content[0]
@@ -24,6 +26,19 @@ def check(history: History) -> None:
             if not (is_exempt or _is_unacknowledged(history, record)):
                 text = f"{name(record.incarnation)} stopped {component!r} during maintenance"
                 raise Violation(PROPERTY, text, (record,))
+
+
+def _check_fences(history: History) -> None:
+    """Check that no node is powered off between an operator's `maintenance on` and the next `off`."""
+    commands = [one for one in history.logbook if isinstance(one, Command) and one.argv[1] == "maintenance"]
+    ends = [one.at for one in commands if one.argv[2] == "off"]
+    ends += [at for at, verb, _ in history.steps if verb in ("restore", "reinstall")]
+    for fence in (one for one in history.logbook if isinstance(one, Fenced)):
+        since = max((at for at in ends if at <= fence.at), default=0.0)
+        begins = (one for one in commands if one.argv[2] == "on" and not one.status)
+        if any(since < one.at and one.until + MAINTENANCE_GRACE_TIME < fence.at for one in begins):
+            text = f"node {fence.caller} has fenced node {fence.nodeid} at {fence.at:.3f}, during maintenance"
+            raise Violation(PROPERTY, text)
 
 
 def _is_unacknowledged(history: History, stop: Notified) -> bool:

@@ -1,0 +1,146 @@
+"""The plan's verbs for what operators do, and for the faults that last until they are repaired.
+
+The operator does one chore at a time, so a chore may begin later than planned. A chore that is impossible by
+then is left out, and its command may be refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.config.types.options import COROSYNC_CONF
+from aisexec.journal.backup import NUMBER, pack_backup
+from aisexec.journal.recovery import recover
+from aisexec.services.data.kv.records import HEAD_KEY
+from aisexec.services.data.lck.numbers import FILE as LOCK_NUMBERS
+from aisexec_tools.common import stored
+from aisexec_tools.sim.operations import files
+from aisexec_tools.sim.operations.logbook import Risk
+from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
+from aisexec_tools.sim.operations.terminal import Terminal
+from aisexec_tools.sim.plans.plan import PlanError, Step, parameters
+
+STOP_TIMEOUT: Final = 30.0
+"""Seconds for which the operator waits for `systemctl stop corosync`."""
+
+NOTICED_AFTER: Final = 0.5
+"""Seconds between a daemon's exit and the operator's next command."""
+
+
+class Chores:
+    """Has a method for each verb of OPERATOR_VERBS."""
+
+    def __init__(self, site: Site, terminal: Terminal) -> None:
+        self._site, self._terminal = site, terminal
+        self._backup: tuple[dict[bytes, bytes | bytearray], dict[str, bytes]] | None = None
+        """The journal's entries, and the small files."""
+
+    def prepare(self, step: Step) -> Callable[[], None]:
+        """Return the action of a step. Raises PlanError."""
+        arguments: list[object] = []
+        for name, word in zip(parameters(step.verb), step.arguments, strict=True):
+            is_node = name in ("NODE", "MEMBER")
+            value = self._site.named(word) if is_node else word if word in name.split("|") else None
+            if value is None:
+                raise PlanError(f"step '{step}': {word} is not {'in the plan' if is_node else name}")
+            arguments.append(value)
+
+        def act() -> None:
+            self._site.mark(None, "fault", " ".join((step.verb, *step.arguments)))
+            self._site.history.steps.append((self._site.now, step.verb, step.arguments))
+            getattr(self, step.verb.replace("-", "_"))(*arguments)
+
+        return act
+
+    def _accept_risk(self, what: str) -> None:
+        self._site.history.logbook.append(Risk(self._site.now, what))
+
+    def spare(self, node: ConfiguredNode) -> None:
+        """Do nothing, because the verb has taken effect when the site was built."""
+
+    def voter(self, node: ConfiguredNode, kind: str) -> None:
+        """Do nothing, because the verb has taken effect when the site was built."""
+
+    # Faults and repairs.
+
+    def destroy(self, node: ConfiguredNode) -> None:
+        self._site.do(node.destroy)
+
+    def cable(self, node: ConfiguredNode, state: str) -> None:
+        node.is_isolated = state == "out"
+
+    def space(self, node: ConfiguredNode, state: str) -> None:
+        node.set_full(state == "full")
+
+    def board(self, node: ConfiguredNode, state: str) -> None:
+        self._site.set_fence_broken(node.nodeid, state == "broken")
+
+    def reinstall(self, node: ConfiguredNode) -> None:
+        if node.can_start:
+            self._site.do(node.replace_disk)
+            self._site.do(node.start)
+
+    # Commands.
+
+    def maintenance(self, node: ConfiguredNode, switch: str) -> None:
+        if node.up:
+            self._terminal.run(node, "aisctl", "maintenance", switch)
+
+    def expect(self, node: ConfiguredNode) -> None:
+        machines = self._site.machines
+        members = node.executive.totem.core.memb if node.up else ()
+        if members and all(machines[one].is_destroyed for one in node.listed if one not in members):
+            self._terminal.run(node, "corosync-quorumtool", "-e", str(len(members)))
+
+    def add(self, node: ConfiguredNode, new: ConfiguredNode) -> None:
+        if not node.up or new.texts or new.is_destroyed:
+            return
+        word, run = f"{new.name}={files.address_of(new.nodeid)}", self._terminal.run
+        if run(node, "aisctl", "node", "add", word, "--nodeid", str(new.nodeid)).status:
+            return
+        if files.FENCE in (text := node.texts[COROSYNC_CONF]):
+            given = {COROSYNC_CONF: files.with_fence_devices(text)}
+            run(node, "aisctl", "config", "apply", COROSYNC_CONF, given=given)
+        new.texts = dict(node.texts)
+        self._site.do(new.start)
+
+    def remove(self, node: ConfiguredNode, old: ConfiguredNode) -> None:
+        if not node.up or node is old or old.nodeid not in node.listed:
+            return
+        self._site.do(old.leave)
+        self._site.wait(STOP_TIMEOUT, lambda: not old.up)
+        self.destroy(old)
+        self._site.wait(NOTICED_AFTER)
+        self._accept_risk(f"the removal of {old.name}")
+        self._terminal.run(node, "aisctl", "node", "remove", old.name)
+
+    # Backups. `aisctl state backup` and `restore` need a real state directory, so these follow them.
+
+    def backup(self, node: ConfiguredNode) -> None:
+        if node.up and (entries := recover(node.disk.peek()).entries):
+            self._backup = entries, {name: node.disk.load(name) for name in stored.SMALL_FILES}
+
+    def restore(self, disks: str) -> None:
+        if self._backup is None:
+            return
+        site, (entries, small_files) = self._site, self._backup
+        nodes = [one for one in site.machines.values() if one.can_start]
+        for node in nodes:
+            site.do(node.leave)
+        site.wait(STOP_TIMEOUT, lambda: not site.running)
+        self._accept_risk("the restore of a backup")
+        for node in nodes:
+            site.do(node.replace_disk if disks == "new" else node.power_off)
+            node.set_full(False)
+            restored = dict(entries)
+            if HEAD_KEY in restored:
+                with self._terminal.clock():
+                    restored[HEAD_KEY] = stored._advanced(bytes(restored[HEAD_KEY]))
+            node.disk.replace_journal(NUMBER, b"".join(pack_backup(restored, site.random.getrandbits(64))))
+            for name, content in small_files.items():
+                if content and not (name == LOCK_NUMBERS and node.disk.load(name)):
+                    node.disk.store(name, content)
+            site.wait(NOTICED_AFTER)
+        for node in nodes:
+            site.do(node.start)

@@ -1,0 +1,165 @@
+"""Machines that run with configuration files, and whose faults last until an operator repairs them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import Any, cast
+
+from aisexec.config.types.options import FileTask
+from aisexec.services.base.programs import Command
+from aisexec_tools.sim.cluster.fence_devices import FenceDevices
+from aisexec_tools.sim.cluster.network import Network
+from aisexec_tools.sim.cluster.node import Node
+from aisexec_tools.sim.operations import files
+from aisexec_tools.sim.operations.logbook import Fenced
+from aisexec_tools.sim.plans.plan import Plan, PlanError
+from aisexec_tools.sim.rehearsal.qnetd import Qnetd
+
+
+class ConfiguredNode(Node):
+    """A node whose daemon reads corosync.conf and amf.conf at each start and reload."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.texts: dict[str, str] = {}
+        """The configuration files by name. They are on another disk than the state directory."""
+        self.is_destroyed = self.is_isolated = self.is_full = False
+        self.powered, self.programs_end_timeout = False, None
+
+    @property
+    def name(self) -> str:
+        return files.name_of(self.nodeid)
+
+    @property
+    def can_start(self) -> bool:
+        """True if the machine works, and has files with which a daemon starts."""
+        return not self.is_destroyed and files.read(self.texts, self.nodeid).reconfiguration is not None
+
+    @property
+    def listed(self) -> tuple[int, ...]:
+        """The nodelist that the daemon uses."""
+        return tuple(self.executive.options.addresses)
+
+    def start(self) -> None:
+        if not self.up:
+            found = files.read(self.texts, self.nodeid).reconfiguration
+            if self.is_destroyed or found is None:
+                return
+            self.file, self.options = found.settings, found.options
+        super().start()
+
+    def _on_configuration_read(self, serial: int, task: FileTask | None) -> None:
+        merged = {**self.texts, **(task.files if task else {})}
+        texts = {name: text for name, text in merged.items() if text is not None}
+        result = files.read(texts, self.nodeid)
+        if task is not None and task.installs and result.reconfiguration is not None:
+            self.texts, result = texts, result._replace(is_installed=True)
+        self.executive.configuration_read(serial, result, self.process.now())
+        self.runner.carry_out()
+
+    def destroy(self) -> None:
+        """Lose the machine permanently."""
+        self.is_destroyed = True
+        self.power_off()
+
+    def replace_disk(self) -> None:
+        """Power the machine off, and give it an empty state directory."""
+        self.power_off()
+        self.disk, self.is_full = self._new_disk(), False
+        self.world.history.disks_lost.add(self.nodeid)
+
+    def set_full(self, is_full: bool) -> None:
+        self.is_full = is_full
+        self.disk.fill(inf if is_full else 0.0)
+
+    def heal(self) -> None:
+        super().heal()
+        self.set_full(self.is_full)
+
+
+class _LoggedFenceDevices(FenceDevices):
+    def __init__(self, site: Site) -> None:
+        super().__init__(site.machines, ())
+        self._site = site
+
+    def switch(self, command: Command, caller: int = 0) -> int:
+        site = self._site
+        before = {nodeid: one.incarnation for nodeid, one in site.machines.items() if one.powered}
+        status = super().switch(command, caller)
+        for nodeid, incarnation in before.items():
+            if not site.machines[nodeid].powered or site.machines[nodeid].incarnation != incarnation:
+                site.history.logbook.append(Fenced(site.now, nodeid, caller))
+        return status
+
+
+class Site(Network):
+    """The machines of a plan with the line `init`, including those that are not yet in the cluster."""
+
+    node_type = ConfiguredNode
+
+    def __init__(self, plan: Plan, events_max: int, *, traced: bool) -> None:
+        assert plan.setup is not None
+        spares = {int(step.arguments[0]) for step in plan.steps if step.verb == "spare"}
+        self.voters = {int(one.arguments[0]): one.arguments[1] for one in plan.steps if one.verb == "voter"}
+        """The kind of files of each node that only votes."""
+        self.members = members = tuple(one for one in plan.nodes if one not in spares)
+        """The nodes that `aisctl init` was given."""
+        servers = [one for one in members if one not in self.voters]
+        if members != tuple(range(1, len(members) + 1)) or not servers:
+            raise PlanError("init needs nodes that are numbered from 1, with the spares last, and a server")
+        texts = {one: files.initial_texts(plan.setup, members, self.voters, one) for one in members}
+        result = files.read(texts[servers[0]], servers[0])
+        if result.reconfiguration is None:
+            raise PlanError(f"init gives invalid files: {'; '.join(result.errors)}")
+        self.first = first = result.reconfiguration
+        """The configuration with which the servers start."""
+        super().__init__(plan.nodes, plan.seed, first.settings, plan.network, first.options, traced=traced)
+        self.machines = cast("Mapping[int, ConfiguredNode]", self.nodes)
+        self.fence_devices = _LoggedFenceDevices(self)
+        self.fence_broken_at = -inf
+        """The time when a fence device last broke."""
+        self._events_max = events_max
+        for nodeid in members:
+            self.machines[nodeid].texts = texts[nodeid]
+        if (device := first.options.quorum.device) is not None:
+            self.arbiter = Qnetd(device, lambda nodeid: not self.nodes[nodeid].paused)
+            self.arbiter.TRUST = device.timeout / 1000
+
+    def _transmit(self, source: int, target: int, frame: bytes) -> None:
+        """Drop the frames of an isolated node, and, as knet does, those to or from an unlisted one."""
+        sender, receiver = self.machines[source], self.machines[target]
+        if sender.is_isolated or receiver.is_isolated or target not in sender.executive.options.addresses:
+            return
+        if not receiver.up or source in receiver.executive.options.addresses:
+            super()._transmit(source, target, frame)
+
+    def wait(self, seconds: float, condition: Callable[[], bool] | None = None) -> bool:
+        """Let time pass. Return True as soon as the condition holds."""
+        if condition is not None and condition():
+            return True
+        return self.run(self.now + seconds, self._events_max, condition)
+
+    def do(self, action: Callable[[], object]) -> None:
+        """Run an action as an event, in which a daemon may block."""
+        done: list[object] = []
+        self.later(0.0, lambda: done.append(action()))
+        self.wait(inf, lambda: bool(done))
+
+    def named(self, name: str) -> ConfiguredNode | None:
+        """Return the machine with this name or id."""
+        return next((one for one in self.machines.values() if name in (one.name, str(one.nodeid))), None)
+
+    @property
+    def running(self) -> list[ConfiguredNode]:
+        return [one for one in self.machines.values() if one.up]
+
+    def is_fence_broken(self, nodeid: int) -> bool:
+        return files.board_of(nodeid) in self.fence_devices.unreachable
+
+    def set_fence_broken(self, nodeid: int, is_broken: bool) -> None:
+        devices = self.fence_devices
+        devices.unreachable.discard(files.board_of(nodeid))
+        if is_broken:
+            devices.unreachable.add(files.board_of(nodeid))
+            devices.was_broken, self.fence_broken_at = True, self.now

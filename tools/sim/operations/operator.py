@@ -1,0 +1,262 @@
+"""The simulated operator, who reads `aisctl status` and takes its next steps.
+
+The operator knows the machines, and so does only what is possible and confirms only what is true. The status
+alone decides what is tried.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from random import Random
+from typing import Final, NamedTuple
+
+from aisexec.config.types.options import AMF_CONF
+from aisexec_ipc.health import ClusterHealth, Health
+from aisexec_ipc.steps import Act, Advice, Condition, Fact, Step
+from aisexec_tools.sim.operations.logbook import STEPS_MAX, Recovery, Refusal, Risk
+from aisexec_tools.sim.operations.machines import ConfiguredNode, Site
+from aisexec_tools.sim.operations.probes import Probes
+from aisexec_tools.sim.operations.terminal import Terminal, is_allowed
+from aisexec_tools.sim.plans.plan import Plan
+
+POLL_INTERVAL: Final = 2.0
+"""Seconds between two readings of the status."""
+
+STEADY_POLLS: Final = 3
+"""The operator acts on a status only after reading it this many times in a row."""
+
+PATIENCE: Final = 45.0
+"""Seconds for which the operator waits for a cluster that offers no step. Leases and fences take less."""
+
+FORMED_BY: Final = 3.0
+"""The time by which a new cluster has stored its first term."""
+
+INFORMATIVE: Final = (("aisctl", "status"), ("aisctl", "service", "why"), ("aisctl", "state", "status"))
+"""The commands that change nothing, and so are no way out."""
+
+FENCE_TEST: Final = ("aisctl", "node", "fence-test")
+RESTART: Final = ("systemctl", "restart", "corosync")
+
+Action = Callable[[], object]
+
+
+class Reading(NamedTuple):
+    """A status, and the node that has given it."""
+
+    node: ConfiguredNode
+    health: ClusterHealth
+
+
+def advice_in(health: ClusterHealth) -> Iterator[Advice]:
+    """Yield the advice of a status, in the order in which `aisctl status` prints it."""
+    yield from (one.advice for one in health.problems)
+    if health.quorate and health.durable.state.exit_status:
+        yield health.durable.advice
+    services = sorted(health.services, key=lambda one: -one.state.severity)
+    yield from (one.advice for one in services if one.state is not Health.HEALTHY)
+    yield from (one.advice for one in health.nodes)
+
+
+class Operator:
+    """Brings a cluster back into service."""
+
+    def __init__(self, site: Site, plan: Plan, terminal: Terminal, probes: Probes) -> None:
+        assert plan.setup is not None
+        self._site, self._plan, self._setup = site, plan, plan.setup
+        self._terminal, self._probes = terminal, probes
+        self._order = Random(f"operator {plan.seed}").sample(plan.nodes, len(plan.nodes))
+        """The order in which the operator logs in to the nodes."""
+        self._taken: set[tuple[Step, ...]] = set()
+
+    # Reading the status.
+
+    def readings(self) -> Iterator[Reading]:
+        """Yield the status of each node that answers, the servers first."""
+        site = self._site
+        for nodeid in sorted(self._order, key=site.voters.__contains__):
+            if (node := site.machines[nodeid]).up:
+                document = json.loads(self._terminal.run(node, "aisctl", "status", "--json").output or "{}")
+                if "nodes" in document:
+                    yield Reading(node, ClusterHealth.from_json(document))
+
+    def read(self) -> Reading | None:
+        """Return the first status with quorum, or else the first."""
+        first = None
+        for reading in self.readings():
+            if reading.health.quorate:
+                return reading
+            first = first or reading
+        return first
+
+    def watch(self, seconds: float) -> Iterator[tuple[Reading | None, bool]]:
+        """Yield the status for `seconds`, with whether it has stopped changing."""
+        site, last, polls = self._site, None, 0
+        until = site.now + seconds
+        while site.now < until:
+            reading = self.read()
+            seen = reading and (reading.node, reading.health.summary, list(advice_in(reading.health)))
+            last, polls = seen, polls + 1 if seen == last else 1
+            yield reading, polls >= STEADY_POLLS and self._are_rings_formed()
+            site.wait(POLL_INTERVAL)
+
+    def _are_rings_formed(self) -> bool:
+        """Return False while a daemon has yet to notice that a member is gone, which a person never sees."""
+        machines = self._site.machines
+        return all(
+            node.serving and machines[one].up and not (node.is_isolated or machines[one].is_isolated)
+            for node in self._site.running
+            for one in node.executive.totem.core.memb
+            if one != node.nodeid
+        )
+
+    # Following it.
+
+    def recover(self) -> bool:
+        """Follow the status until the cluster serves, and log the outcome. Return True if it serves."""
+        site, steps = self._site, list[str]()
+        if not any(one.can_start and one.nodeid not in site.voters for one in site.machines.values()):
+            return False
+        began, stored = site.now, self._stored_keys()
+        needs_no_operator = bool(stored) and self._needs_no_operator()  # a first write needs every node
+        self._taken.clear()
+        while True:
+            may_act = len(steps) < STEPS_MAX and not needs_no_operator
+            reading, lack, step = self._serve_or_act(may_act=may_act)
+            if not step:
+                break
+            steps.append(step)
+        shown = self._probes.keys(reading.node) if reading and not lack else frozenset[bytes]()
+        health = reading.health if reading else None
+        outcome = Recovery(began, site.now, tuple(steps), lack, health, needs_no_operator, stored, shown)
+        site.history.logbook.append(outcome)
+        return not lack
+
+    def _serve_or_act(self, *, may_act: bool) -> tuple[Reading | None, str, str]:
+        """Wait until the cluster serves or a step is taken. Return the status, the lack and that step."""
+        reading, lack = None, ""
+        for reading, is_steady in self.watch(PATIENCE):
+            lack = self._probes.lack(reading.node) if reading else "no daemon runs"
+            if not lack:
+                break
+            if is_steady and may_act and (step := self._act(reading)):
+                return reading, lack, step
+        return reading, lack, ""
+
+    def tidy_up(self) -> None:
+        """Take the steps that are left in the status of a cluster that serves."""
+        for _ in range(STEPS_MAX):
+            reading = next((one for one, is_steady in self.watch(PATIENCE) if is_steady), None)
+            if reading is None or not self._act(reading):
+                return
+
+    def _act(self, reading: Reading | None) -> str:
+        """Take the first step that is possible, and return its text. Return "" if there is none."""
+        site = self._site
+        if reading is None:  # the error of `aisctl status` refers to systemctl
+            stopped = [one for one in site.machines.values() if one.can_start and not one.up]
+            for node in stopped:
+                site.do(node.start)
+            return "Start the nodes." if stopped else ""
+        for advice in advice_in(reading.health):
+            for steps in advice.alternatives[:: -1 if self._setup.hasty else 1]:
+                actions = [self._actions(step, reading) for step in steps]
+                if steps in self._taken or None in actions or not any(actions):
+                    continue
+                self._taken.add(steps)
+                site.mark(None, "fault", f"operator: {(text := Advice.of(*steps).text)}")
+                for action in (one for some in actions for one in some or ()):
+                    action()
+                return text
+        return ""
+
+    def _actions(self, step: Step, reading: Reading) -> list[Action] | None:
+        """Return what a step takes, which is nothing if it would change nothing, or None if it cannot be."""
+        site, here = self._site, reading.node
+        nodes = self._named(step.nodes, reading)
+        found: list[Action] = []
+        for condition in step.requires:
+            concerned = self._named(condition.nodes, reading)
+            if not self._can_be_true(condition, concerned):
+                return None
+            if condition.fact is Fact.OFF:
+                found += [partial(site.do, one.power_off) for one in concerned if one.powered]
+        # A step that needs only nodes to be off is risky only if they are running, which they are not.
+        if step.may_lose_data and {one.fact for one in step.requires} != {Fact.OFF}:
+            found.append(lambda: site.history.logbook.append(Risk(site.now, Advice.of(step).text)))
+        match step.act:
+            case Act.RUN:
+                command = self._command(step, next((one for one in nodes if step.nodes and one.up), here))
+                return [] if command is None else [*found, command]
+            case Act.START | Act.BRING_BACK:
+                usable = [one for one in nodes if one.can_start]
+                found += [partial(site.do, one.start) for one in usable if not one.up]
+                if step.act is Act.BRING_BACK and usable:
+                    cut_off = (one for one in (here, *usable) if one.is_isolated)
+                    found += [partial(setattr, one, "is_isolated", False) for one in cut_off]
+                return found if usable else None
+            case Act.POWER_OFF:
+                return found + [partial(site.do, one.power_off) for one in nodes if one.powered]
+            case Act.REPAIR_DISK:
+                full = (one for one in (nodes if step.nodes else [here]) if one.is_full)
+                return found + [partial(one.set_full, False) for one in full]
+            case Act.REPAIR_FENCE:
+                broken = [one for one in nodes if site.is_fence_broken(one.nodeid)]
+                if any(one.is_destroyed for one in broken):
+                    return None
+                return found + [partial(site.set_fence_broken, one.nodeid, False) for one in broken]
+            case Act.WAIT | Act.READ_LOG | Act.REPAIR_VOTE | Act.REPAIR_LINK | Act.REMOVE_CAUSE:
+                return []  # no plan leaves such a fault behind
+            case _:
+                return None
+
+    def _named(self, names: Sequence[str], reading: Reading) -> list[ConfiguredNode]:
+        """Return the named machines, or else the absent ones."""
+        names = names or [one.name for one in reading.health.nodes if not one.is_member]
+        return [node for node in map(self._site.named, names) if node is not None]
+
+    def _can_be_true(self, condition: Condition, nodes: Sequence[ConfiguredNode]) -> bool:
+        """Return True if a condition holds, or holds once the operator has powered its nodes off."""
+        if condition.fact is Fact.GONE:
+            return all(one.is_destroyed for one in nodes)
+        if condition.fact is Fact.DATA_LOST:
+            return all(one.is_destroyed or one.nodeid in self._site.history.disks_lost for one in nodes)
+        return True
+
+    def _command(self, step: Step, node: ConfiguredNode) -> Action | None:
+        argv, site = step.argv, self._site
+        if argv == RESTART:
+            return partial(site.do, lambda: node.restart(0.3))
+        if any(argv[: len(one)] == one for one in (*INFORMATIVE, FENCE_TEST)):
+            return None
+
+        def run() -> None:
+            assert is_allowed(argv), f"the operator cannot run the advised command {' '.join(argv)}"
+            servers = (one for one in site.running if one.nodeid not in site.voters)
+            given = {"FILE": next(servers, node).texts.get(AMF_CONF, "")}
+            if (command := self._terminal.run(node, *argv, given=given)).status:
+                site.history.logbook.append(Refusal(command))
+
+        return run
+
+    # What the checker needs to know of the machines.
+
+    def _stored_keys(self) -> frozenset[bytes]:
+        planned = (step.arguments[2].encode() for step in self._plan.steps if step.verb == "kv.put")
+        segments = [data for one in self._site.nodes.values() for data in one.disk.peek().segments.values()]
+        keys = (*planned, *self._probes.written)
+        return frozenset(key for key in keys if any(key in data for data in segments))
+
+    def _needs_no_operator(self) -> bool:
+        """Return True if a majority runs with intact disks, in a cluster that has only had plain failures."""
+        site, history = self._site, self._site.history
+        unusual = {"add", "remove", "expect", "maintenance", "restore", "board", "space", "full"}
+        for at, verb, _ in history.steps:
+            if verb in unusual or (at < FORMED_BY and verb not in ("spare", "voter")):
+                return False
+        if self._setup.device or (self._setup.disk and not self._setup.fence):
+            return False
+        intact = {one.nodeid for one in site.running if not (one.is_isolated or one.leaving)}
+        intact -= history.disks_lost
+        return 2 * len(intact) > len(site.members) and bool(intact - site.voters.keys())
