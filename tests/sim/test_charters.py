@@ -6,11 +6,13 @@ import pytest
 
 from aisexec.config.types.options import ExecutiveOptions
 from aisexec.icmap import text
+from aisexec.services.ledger import codec
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.decision import Claim
+from aisexec.services.ledger.facts import Hello
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import NAMES, Failover
-from tests.sim.test_ledger import ledger, power_off, running, stored
+from tests.sim.test_ledger import WEB, ledger, power_off, running, stored
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -90,22 +92,60 @@ def test_doubt_is_stored_only_on_the_new_disk():
     assert [stored(cluster.node(name)).is_doubted for name in ("alpha", "beta")] == [False, True]
 
 
+def keep_nodes(cluster, count, on):
+    """Reload with only the first `count` nodes in the files of the nodes `on`."""
+    for node in map(cluster.node, on):
+        addresses = {nodeid: one for nodeid, one in node.options.addresses.items() if nodeid <= count}
+        quorum = replace(node.options.quorum, expected_votes=count)
+        node.options = replace(node.options, addresses=addresses, quorum=quorum)
+    cluster.count = count
+    cluster.reload(WEB)
+
+
+def test_maintenance_that_has_ended_spares_no_node_although_an_outdated_disk_lists_it():
+    cluster = running(3, FENCE)
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    cluster.node("gamma").leave()
+    cluster.settle([1, 2])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
+    cluster.pass_time(1)
+    power_off(cluster, "alpha", "beta")
+    for name in ("beta", "gamma"):
+        cluster.node(name).start()
+    assert cluster.runs("web", "beta")
+
+
+def test_member_of_the_previous_release_gets_only_fields_that_it_knows(monkeypatch):
+    cluster, *_ = with_voter("gamma", can_fence=False)
+    assert stored(cluster.node("alpha")).each[0].scope.is_limited
+    cluster.node("beta").end("crash")
+    sent, encode = [], codec.encode
+    monkeypatch.setattr(codec, "encode", lambda *message: sent.append(encode(*message)) or sent[-1])
+    cluster.node("beta").is_previous_release = True
+    cluster.node("beta").start()
+    cluster.settle([1, 2, 3])
+    cluster.pass_time(1)
+    statuses = [one.status for _, one in map(codec.decode, sent) if isinstance(one, Hello)][-3:]
+    assert [one.is_intact or one.knows_maintenance for one in statuses] == [False] * 3
+    assert not any(b"scope" in data for data in sent[-3:])
+    assert not stored(cluster.node("alpha")).each[0].scope.is_limited
+
+
 def test_removed_node_blocks_nothing_when_a_disk_that_missed_its_removal_returns():
     cluster = running(5, FENCE)
     for name in ("delta", "epsilon"):
         cluster.node(name).leave()
     cluster.settle([1, 2, 3])
     cluster.fence_devices.fails = True
-    for node in cluster.nodes.values():
-        addresses = {nodeid: one for nodeid, one in node.options.addresses.items() if nodeid != 5}
-        quorum = replace(node.options.quorum, expected_votes=4)
-        node.options = replace(node.options, addresses=addresses, quorum=quorum)
-    cluster.count = 4
-    cluster.reload("service web {\n run = /usr/sbin/nginx\n}\n")
+    keep_nodes(cluster, 4, on=NAMES[:3])
     assert cluster.wait(lambda: stored(cluster.node("alpha")).removed == {5}, 10)
     cluster.pass_time(1)
     power_off(cluster, *NAMES[:3])
     for name in NAMES[:4]:
         cluster.node(name).start()
+    cluster.settle([1, 2, 3, 4])
+    cluster.pass_time(1)
+    keep_nodes(cluster, 4, on=NAMES[:4])  # delta gets the new corosync.conf only after it has joined
     assert cluster.runs("web", "alpha")
     assert ledger(cluster, "delta").decision.claim(Use.LOCKS) is Claim.EVERYTHING

@@ -43,7 +43,7 @@ def wanted_charter(facts: Facts, decision: Decision) -> Charter | None:
     needs_entry = (nodeid for nodeid in sorted(unleased) if Use.SERVICES not in charter.kept_by(nodeid))
     # A disk that has missed the removal of a node can bring that node back into the set of a fresh term. The
     # charter therefore records the proof, which would otherwise be lost with the term.
-    gone = sorted(removed(facts, charters.removed | _proven_off(decision)) - voters.nodes)
+    gone = sorted((charters.removed | removed(facts, _proven_off(decision))) - voters.nodes)
     charter = replace(charter, unleased=tuple(needs_entry), removed=tuple(gone[-REMOVED_MAX:]))
     return charter.for_previous_release() if facts.ring.has_previous_release else charter
 
@@ -113,7 +113,7 @@ def may_commit(facts: Facts, decision: Decision, wanted: Charter) -> bool:
 def _are_enough(facts: Facts, decision: Decision, wanted: Charter, disks: Set[int]) -> bool:
     # A node that is proven off, and that `wanted` removes, is treated as if it had stored `wanted`. This
     # assumes that the node never forms a ring of its own (assumption 1 in docs/internals/ledger.md).
-    overridden = (_proven_off(decision) | set(wanted.removed)) - wanted.voters.nodes
+    overridden = (_proven_off(decision) | removed(facts, wanted.removed)) - wanted.voters.nodes
     return covers(facts.memory.charters.with_charters([wanted]), disks | overridden)
 
 

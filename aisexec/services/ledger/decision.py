@@ -6,11 +6,12 @@ from collections.abc import Mapping
 from enum import IntEnum
 from functools import reduce
 from math import inf
-from operator import and_, or_
+from operator import and_
 from typing import NamedTuple
 
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.facts import UNLISTED, Facts, TermId, Wait
+from aisexec.services.ledger.terms import removed
 
 
 class Claim(IntEnum):
@@ -144,7 +145,9 @@ def decide(facts: Facts, now: float) -> Decision:
     )
     if not (ring.has_term and facts.is_quorate):
         return decision
-    absences = {one.nodeid: _released(judge(facts, one), now) for one in memory.waits}
+    off = removed(facts, charters.removed)
+    waits = (one.with_proof(Use.ALL) if one.nodeid in off else one for one in memory.waits)
+    absences = {one.nodeid: _released(judge(facts, one), now) for one in waits}
     clear = reduce(and_, (one.wait.released for one in absences.values()), Use.ALL)
     settled = memory.settled | clear
     ends = (one.ends_at(use) for one in absences.values() for use in Use.ALL & ~one.wait.released)
@@ -177,10 +180,9 @@ def requires_fence(facts: Facts) -> bool:
     return any(one.requires_fence for one in (*facts.memory.charters.each, *facts.ring.wishes))
 
 
-def fenced_for(facts: Facts, nodeid: int) -> Use:
+def unfenced(facts: Facts, wait: Wait) -> Use:
     """Return the uses for which a node has to be fenced. Members' files can add to the charters."""
-    charters = (*facts.memory.charters.each, *facts.ring.wishes)
-    return reduce(or_, (one.fenced_for(nodeid) for one in charters))
+    return wait.unfenced((*facts.memory.charters.each, *facts.ring.wishes))
 
 
 def judge(facts: Facts, wait: Wait) -> Absence:
@@ -197,10 +199,8 @@ def judge(facts: Facts, wait: Wait) -> Absence:
         # Under a proof-only charter the absent node may still have quorum. A fence that has only cut off its
         # storage leaves it running, so every use needs proof that it is off.
         needs_proof = Use.ALL
-    elif requires_fence(facts) and not wait.is_cut_off:
-        # A paused machine can resume after its lease has expired, so a timeout is not enough. A watchdog
-        # (`reset_ms`) replaces the fence for services.
-        needs_proof |= fenced_for(facts, nodeid) & (~Use.SERVICES if times.reset_ms else Use.ALL)
+    else:
+        needs_proof |= unfenced(facts, wait)
     stop_time = max(times.stop_ms / 1000, facts.services.stop_times.get(nodeid, 0.0))
     return Absence(wait, needs_proof, wait.until + (times.reset_ms / 1000 or stop_time))
 

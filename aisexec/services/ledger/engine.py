@@ -276,7 +276,10 @@ class Ledger(Service):
         )
         if not facts.ring.has_previous_release:
             ended = tuple(sorted(facts.services.maintenance_ended - facts.ring.members))
-            status = status._replace(is_intact=facts.is_intact, maintenance_ended=ended)
+            knows = facts.services.knows_maintenance
+            status = status._replace(
+                is_intact=facts.is_intact, maintenance_ended=ended, knows_maintenance=knows
+            )
         if not (facts.ring.has_term and facts.memory.charters.is_changing):
             return status
         obeys = tuple(place for place, at in enumerate(self._obeyed_at()) if at <= self.context.now)
@@ -442,12 +445,7 @@ class Ledger(Service):
             self._vote_needed_since = min(self._vote_needed_since, context.last_rotation_at)
         known = facts.memory.charters.nodes
         facts.memory = facts.memory._replace(waits=self._waits_after_ring(self._ended_at))
-        facts.ring = Ring(
-            ring_id.seq, frozenset(members), has_previous_release=bool(context.previous_release)
-        )
-        if facts.ring.has_previous_release:
-            facts.memory = facts.memory._replace(charters=facts.memory.charters.for_previous_release())
-        self._read_wish()
+        facts.ring = Ring(ring_id.seq, frozenset(members))
         facts.times = {one: times for one, times in facts.times.items() if one in {*known, *members}}
         facts.is_forced = self._is_broken = self._is_proposing = False
         self._sent_status = None
@@ -457,6 +455,10 @@ class Ledger(Service):
         context, facts = self.context, self.facts
         if self._sent_status is not None:
             return True
+        if context.previous_release:  # it is not yet known in `sync_init`
+            facts.ring.has_previous_release = True
+            facts.memory = facts.memory._replace(charters=facts.memory.charters.for_previous_release())
+        self._read_wish()
         memory = facts.memory._replace(kept_device_vote=facts.voted_since <= self._vote_needed_since)
         stopping_ms = ceil(1000 * max(0.0, self.clients_stop_at - context.now))
         # Send only the waits for absent nodes. A term ignores waits for members, and decoding them would be

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import reduce
 from math import inf
+from operator import or_
 from typing import Final, NamedTuple
 
 from aisexec.services.ledger.charter import Charter, Charters, Use
@@ -58,6 +60,15 @@ class Wait(NamedTuple):
     """The part of `released` that is proven by a fence, by an operator or by the node's leave message."""
     is_cut_off: bool = False
     """True if a fence has cut the node off from storage, but has left it running."""
+
+    def unfenced(self, charters: Iterable[Charter]) -> Use:
+        """Return the uses for which these charters still require a fence.
+
+        A paused machine can resume after its lease has expired, so a timeout is not enough. A watchdog
+        replaces the fence for services.
+        """
+        uses = reduce(or_, (one.fenced_for(self.nodeid) for one in charters), Use.NONE)
+        return Use.NONE if self.is_cut_off else uses & (~Use.SERVICES if self.times.reset_ms else Use.ALL)
 
     def with_proof(self, uses: Use) -> Wait:
         return self._replace(released=self.released | uses, proven=self.proven | uses)
@@ -122,6 +133,8 @@ class Status(NamedTuple):
     """See `Facts.is_intact`."""
     maintenance_ended: tuple[int, ...] = ()
     """The absent nodes among `Services.maintenance_ended`."""
+    knows_maintenance: bool = False
+    """See `Services.knows_maintenance`."""
 
 
 class Hello(NamedTuple):
@@ -187,6 +200,8 @@ class Services(NamedTuple):
     """The absent nodes that may have an exclusive disk. They are fenced even after their release by time."""
     maintenance_ended: frozenset[int] = frozenset()
     """The nodes whose maintenance an operator has ended, but which may not know that yet."""
+    knows_maintenance: bool = False
+    """True if this node takes part in AMF, and so receives and stores the operators' commands."""
 
 
 @dataclass(slots=True)
@@ -254,14 +269,18 @@ class Facts:
     def is_in_maintenance(self, nodeid: int) -> bool:
         """Return True if a node must be spared by automatic fencing.
 
-        This node's own table may be empty or outdated, so the node's wish or a charter counts, too. A charter
-        lists a lost node until it is released, unless a member has seen its maintenance end.
+        If all members take part in AMF, its table is at least as new as their charters. Any other member
+        knows of maintenance only from a charter, which then counts unless a member has seen the maintenance
+        end.
         """
         statuses = self.ring.statuses
         if not self.services.in_maintenance.isdisjoint((0, nodeid)):
             return True
         if nodeid in statuses:
             return nodeid in statuses[nodeid].wish.unleased
+        all_know = all(one.knows_maintenance for one in statuses.values())
+        if self.services.knows_maintenance and (all_know or self.ring.has_previous_release):
+            return False
         ended = self.services.maintenance_ended.union(*(one.maintenance_ended for one in statuses.values()))
         return nodeid not in ended and any(nodeid in one.unleased for one in self.memory.charters.each)
 

@@ -38,10 +38,10 @@ def begin_term(facts: Facts, term: TermId, now: float) -> BeginTerm | None:
     if not has_majority(facts, charters):
         if not facts.is_forced:
             return None
+        old = old._replace(waits=tuple(_keeping_fence(one, charters) for one in old.waits))
         charters = _members_only(facts, charters)
     absent = (one for one in old.waits if one.nodeid not in ring.members)
-    off = ring.off | removed(facts, old.charters.removed)
-    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in off else one for one in absent)
+    waits = tuple(one.with_proof(Use.ALL) if one.nodeid in ring.off else one for one in absent)
     escorts = tuple(sorted(ring.members - ring.statuses.keys()))
     return BeginTerm(Memory(charters, True, term, waits, old.settled, escorts).shifted(-now), old.term)
 
@@ -208,6 +208,11 @@ def _overridden(facts: Facts, charters: Charters) -> frozenset[int]:
     waits = facts.memory.waits if facts.ring.has_term else ()
     proven = (one.nodeid for one in waits if one.proven == Use.ALL)
     return removed(facts, {*facts.ring.off, *proven, *charters.removed})
+
+
+def _keeping_fence(wait: Wait, charters: Charters) -> Wait:
+    """Return a wait that needs proof where these charters, which are being replaced, require a fence."""
+    return wait._replace(needs_proof=wait.needs_proof | wait.unfenced(charters.each))
 
 
 def _members_only(facts: Facts, charters: Charters) -> Charters:

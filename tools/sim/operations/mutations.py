@@ -11,7 +11,7 @@ from aisexec.services.failover.amf.health import observer
 from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.explanations import Explanations
-from aisexec.services.ledger.facts import Facts
+from aisexec.services.ledger.facts import Facts, Wait
 from aisexec_ipc.steps import Advice
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
@@ -33,12 +33,12 @@ def forgets_removed_nodes() -> Patches:
 
 @mutation("voter-releases-unfenced", "a member's own file says which nodes need a fence", "failover fences")
 def _voter_releases_unfenced() -> Patches:
-    fenced_for = decision.fenced_for
+    unfenced = decision.unfenced
 
-    def by_own_file(facts: Facts, nodeid: int) -> Use:
-        return fenced_for(facts, nodeid) & (Use.ALL if nodeid in facts.services.hosts else ~Use.SERVICES)
+    def by_own_file(facts: Facts, wait: Wait) -> Use:
+        return unfenced(facts, wait) & (Use.ALL if wait.nodeid in facts.services.hosts else ~Use.SERVICES)
 
-    return [(decision, "fenced_for", by_own_file)]
+    return [(decision, "unfenced", by_own_file)]
 
 
 @mutation("voter-fences-in-maintenance", "a member's own table says which nodes are spared", "maintenance")

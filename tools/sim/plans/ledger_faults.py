@@ -13,7 +13,7 @@ from aisexec.services.ledger import changes, decision, terms
 from aisexec.services.ledger.charter import Charters, Use
 from aisexec.services.ledger.decision import Claim, Decision
 from aisexec.services.ledger.engine import Ledger
-from aisexec.services.ledger.facts import Facts
+from aisexec.services.ledger.facts import Facts, Wait
 from aisexec_tools.sim.plans.mutation import Mutations, Patches
 
 MUTATIONS = Mutations("world")
@@ -164,12 +164,12 @@ def _continue_doubt() -> Patches:
 @mutation("ledger-release-charter", "a member's own files say which nodes need a fence", *TWO_HOLDERS)
 def _release_charter() -> Patches:
     """As in the model, the last node's files name no host and no fence device."""
-    fenced_for = decision.fenced_for
+    unfenced = decision.unfenced
 
-    def by_own_files(facts: Facts, nodeid: int) -> Use:
-        return Use.NONE if facts.nodeid == max(facts.memory.charters.nodes) else fenced_for(facts, nodeid)
+    def by_own_files(facts: Facts, wait: Wait) -> Use:
+        return Use.NONE if facts.nodeid == max(facts.memory.charters.nodes) else unfenced(facts, wait)
 
-    return [(decision, "fenced_for", by_own_files)]
+    return [(decision, "unfenced", by_own_files)]
 
 
 @mutation("ledger-lease-term", "a restarted node trusts a disk that has missed a commit", *TWO_HOLDERS)

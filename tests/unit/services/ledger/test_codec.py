@@ -102,7 +102,7 @@ def test_file_has_the_oldest_format_that_holds_its_charters(more, version):
 
 
 @pytest.mark.parametrize(
-    ("more", "fields"), [({}, 7), ({"is_intact": True}, 9), ({"maintenance_ended": (3,)}, 9)]
+    ("more", "fields"), [({}, 7), ({"is_intact": True}, 10), ({"maintenance_ended": (3,)}, 10)]
 )
 def test_status_has_the_seven_fields_of_the_previous_release_unless_it_needs_more(more, fields):
     data = codec.encode(8, Status(THREE, **more))

@@ -155,3 +155,9 @@ def test_doubted_term_is_not_continued_with_an_intact_disk_that_has_missed_it(jo
     doubted = witness(FIVE, charters=empty(FIVE).charters)
     facts = after_hellos({1: doubted, 2: doubted, 3: doubted, 4: joining})
     assert terms.begin_term(facts, TermId(8, 2), 0.0).previous == previous
+
+
+def test_forced_charter_keeps_the_fence_that_the_old_ones_required():
+    facts = after_hellos({1: restarted(replace(THREE, requires_fence=True))}, is_forced=True)
+    waits = terms.begin_term(facts, TERM, 0.0).memory.waits
+    assert [one.needs_proof for one in waits] == [Use.LOCKS | Use.SERVICES] * 2

@@ -90,6 +90,7 @@ class Takeover:
             self.has_failed_stop,
             frozenset(nodeid for nodeid, _ in suspected),
             frozenset(nodeid for nodeid in table.unleased if not table.is_in_maintenance(nodeid)),
+            bool(table.cluster.units) and self._status.participates,
         )
         self.ledger.set_services(services)
 
