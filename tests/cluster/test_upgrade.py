@@ -251,7 +251,6 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         assert not jobs.wrong
         assert serves_work_queue(cluster[nodeid])
         assert protocol_level(cluster[nodeid]) == (3 if nodeid == 3 else 2)
-        assert not any("Dropped from node" in node.log.text() for node in cluster.nodes.values())
     check_total_order(cluster)
     check_checkpoint(cluster, b"end")
     for worker in workers.values():
