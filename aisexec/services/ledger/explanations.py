@@ -36,6 +36,7 @@ from aisexec_ipc.steps import (
     Obstacle,
     Step,
     act,
+    aisctl,
     bring_back,
     configure,
     confirm_off,
@@ -216,8 +217,12 @@ class Explanations:
         absent = sorted(self._facts.memory.charters.nodes - ring.members)
         unconfirmed = [one for one in absent if not self._fences.decision.has_left(one, Use.ALL)]
         removed_nodes = self._names(filter(self.is_removed, unconfirmed))
-        advice = power_off(*removed_nodes) if removed_nodes else self.bring_back(absent)
-        return Obstacle(what, advice or WAIT)
+        if removed_nodes:
+            return Obstacle(what, power_off(*removed_nodes))
+        listed = self._names(one for one in absent if not self.is_removed(one))
+        gone = Condition(Fact.GONE, tuple(listed))
+        removals = (aisctl("node", "remove", one, given=gone, risky=True) for one in listed)
+        return Obstacle(what, bring_back(*listed) | Advice.of(*removals) or WAIT)
 
     def unadmitted(self) -> list[int]:
         """Return the members of the term that may not yet hold locks or services."""

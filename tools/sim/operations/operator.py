@@ -251,7 +251,7 @@ class Operator:
     def _needs_no_operator(self) -> bool:
         """Return True if a majority runs with intact disks, in a cluster that has only had plain failures."""
         site, history = self._site, self._site.history
-        unusual = {"add", "remove", "expect", "maintenance", "restore", "board", "space", "full"}
+        unusual = {"add", "remove", "expect", "maintenance", "restore", "board", "space", "full", "stall"}
         for at, verb, _ in history.steps:
             if verb in unusual or (at < FORMED_BY and verb not in ("spare", "voter")):
                 return False

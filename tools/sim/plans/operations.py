@@ -72,6 +72,13 @@ class _Story:
         self.step(self.draw.choice(("leave", "unplug")), node, then=2.0)
         self.step("start", node)
 
+    def restart(self) -> None:
+        self.step("restart", self.node(), self.draw.choice((0.3, 3)))
+
+    def hung_disk(self) -> None:
+        self.step("stall", self.node(), self.draw.choice((3, 30)), then=0.3)
+        self.work()
+
     def power_cut(self) -> None:
         for node in self.members:
             self.step("unplug", node, then=0.0)
@@ -96,7 +103,7 @@ class _Story:
         if len(self.members) > 1 and not self.setup.device:
             old = self.node()
             if self.chance():
-                self.step("destroy", old)
+                self.step("destroy", old, then=self.draw.choice(PAUSES[2:]))
             self.members.remove(old)
             self.step("remove", self.node(), old, then=3.0)
 
@@ -146,13 +153,13 @@ class _Story:
 EPISODES: Final[dict[Callable[[_Story], None], int]] = {
     _Story.failure: 5, _Story.reboot: 2, _Story.power_cut: 3, _Story.reinstall: 2, _Story.add: 2,
     _Story.remove: 2, _Story.loss: 2, _Story.majority: 2, _Story.full_disk: 2, _Story.restore: 1,
-    _Story.maintenance: 3, _Story.broken_fence: 3,
+    _Story.maintenance: 3, _Story.broken_fence: 3, _Story.restart: 1, _Story.hung_disk: 1,
 }  # fmt: skip
 """The weight of each episode."""
 
 
 def draw_operations(seed: int, count: int | None = None) -> Plan:
-    """Generate a plan with one to three episodes. With `count`, the cluster begins with that many servers."""
+    """Generate a plan with one to four episodes. With `count`, the cluster begins with that many servers."""
     draw = random.Random(f"operator {seed}")
     layout = "three" if count else draw.choices(tuple(LAYOUTS), tuple(LAYOUTS.values()))[0]
     members = list(range(1, 1 + (count or {"voter": 3, "three": 3, "five": 5}.get(layout, 2))))
@@ -161,7 +168,7 @@ def draw_operations(seed: int, count: int | None = None) -> Plan:
     story = _Story(draw, members, Setup(*map(float, flags)))
     if layout == "voter":
         story.steps.append(Step(0.0, "voter", (draw.choice("133"), draw.choice(VOTER_FILES))))
-    for episode in draw.choices(tuple(EPISODES), tuple(EPISODES.values()), k=draw.randint(1, 3)):
+    for episode in draw.choices(tuple(EPISODES), tuple(EPISODES.values()), k=draw.randint(1, 4)):
         story.work()
         episode(story)
     network, heal = NetworkProfile(latency=0.001), round(story.at, 3)
