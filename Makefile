@@ -85,10 +85,12 @@ coverage: bootstrap-lint $(VENV)/.stamp $(library)
 SEEDS ?= 10000
 # Seeds for the profile `services`: the default seeds rarely exercise the AIS services.
 SERVICE_SEEDS ?= 4000
+OPERATOR_SEEDS ?= 1000
 
 sim: bootstrap-lint $(VENV)/.stamp
 	$(bin)/aisexec-sim --seeds $(SEEDS) --jobs $$(nproc)
 	$(bin)/aisexec-sim --seeds $(SERVICE_SEEDS) --profile services --jobs $$(nproc)
+	$(bin)/aisexec-sim --seeds $(OPERATOR_SEEDS) --profile operator --jobs $$(nproc)
 	$(bin)/python -m aisexec_tools.sim.cluster.large 32 64
 
 # Example: make fuzz SECONDS=600 TARGETS="totem_recovery ipc_server"

@@ -23,8 +23,8 @@ from aisexec_tools.aisctl.entities import (
 )
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.status import node_lines, print_lines
-from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT
-from aisexec_tools.common.health import Release, read_health, takeover_delay
+from aisexec_tools.amf.admin_commands import FENCE_TIMEOUT, also_awaited
+from aisexec_tools.common.health import Release, abbreviate, read_health, takeover_delay
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
 
 MAINTENANCE_NOTE: Final = "maintenance"
@@ -197,8 +197,11 @@ def confirm_off(node: str, no_wait: bool, timeout: float) -> int:
     )
     with connect() as amf:
         request = Request(amf, found.name, no_wait, timeout)
-        request.send(Operation.GONE, str(found.nodeid), is_complete=_released(found.nodeid))
-        return request.finish(f"{found.name} counts as powered off.")
+        others = also_awaited(amf, found.name)
+        is_complete = (lambda rows: True) if others else _released(found.nodeid)
+        request.send(Operation.GONE, str(found.nodeid), is_complete=is_complete)
+        rest = f" A takeover still waits for {abbreviate(others)}; see `aisctl status`." if others else ""
+        return request.finish(f"{found.name} counts as powered off.{rest}")
 
 
 def _released(nodeid: int) -> Condition:

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from libais.amf_admin import Admin, Entity, Handle, HaState, Operation, Operational, Presence, Row
+from libais.errors import InvalidParamError, TryAgainError
 
 CONNECT_TIMEOUT = 5.0
 """Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
@@ -81,6 +82,19 @@ def wait_for(amf: Handle, is_reached: Callable[[Sequence[Row]], bool], until: fl
             return False
         time.sleep(POLL_INTERVAL)
     return True
+
+
+def also_awaited(amf: Handle, gone: str) -> list[str]:
+    """Name the lost nodes other than `gone` that a takeover needs proof about.
+
+    The services of a node that is confirmed off stay assigned to it until those nodes are released, too.
+    """
+    try:
+        nodes = amf.health(services=False).nodes
+    except (InvalidParamError, TryAgainError):  # the daemon is too old, or the membership is changing
+        return []
+    others = (one for one in nodes if gone not in (one.name, str(one.nodeid)))
+    return [one.name for one in others if not one.is_member and one.may_lose_data]
 
 
 def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], entity: str, node: str) -> bool:

@@ -21,6 +21,7 @@ from aisexec_tools.amf.admin_commands import (
     COMMAND_TIMEOUT,
     CONNECT_TIMEOUT,
     FENCE_TIMEOUT,
+    also_awaited,
     is_done,
     named,
     places_of,
@@ -298,7 +299,7 @@ def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
     if not amf.order(operation, entity, node):
         print(f"{entity}: already in the requested state, nothing to do")
         return OK
-    if parsed.no_wait:
+    if parsed.no_wait or (operation is Operation.GONE and also_awaited(amf, entity)):
         return OK
     until = time.monotonic() + parsed.timeout
     if wait_for(amf, lambda rows: is_done(operation, before, rows, entity, node), until):

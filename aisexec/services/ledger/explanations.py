@@ -6,6 +6,7 @@ This module decides nothing. Its texts are for operators, so they avoid the ledg
 from __future__ import annotations
 
 from collections.abc import Iterable, Set
+from itertools import islice
 from math import inf
 from typing import Final
 
@@ -27,6 +28,7 @@ from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.health import Release
 from aisexec_ipc.state_keys import describe_wait
 from aisexec_ipc.steps import (
+    NAMED_MAX,
     NO_ADVICE,
     WAIT,
     Act,
@@ -274,13 +276,17 @@ class Explanations:
         return bring_back(*self._names(one for one in nodes if not self.is_removed(one)))
 
     def way_out(self, nodeid: int) -> Advice:
-        """Return the ways to end the wait for an absent node that only proof releases."""
+        """Return the ways to end the wait for an absent node that only proof releases.
+
+        A takeover waits for all absent nodes, so the advice includes others that need an operator as well.
+        """
         fences, name = self._fences, self._fences.name_of(nodeid)
+        awaited = (one for one in fences.decision.awaited(Use.SERVICES) if one not in (nodeid, UNLISTED))
+        manual = (one for one in awaited if self.release_of(one) is Release.OPERATOR)
+        nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
-        confirmation = power_off(name) if self.is_removed(nodeid) else confirm_off(name)
-        return (
-            self.bring_back([nodeid]) | repair | (confirmation if fences.accepts_confirmation else NO_ADVICE)
-        )
+        confirmation = (power_off if any(map(self.is_removed, nodes)) else confirm_off)(*self._names(nodes))
+        return self.bring_back(nodes) | repair | (confirmation if fences.accepts_confirmation else NO_ADVICE)
 
     # Maintenance.
 

@@ -364,7 +364,7 @@ def test_the_guide_names_files_that_exist() -> None:
     sources = (ROOT / "tools/sim").rglob("*.py")
     there = {path.name: path.parent.name for path in sources}
     assert named <= there.keys()
-    in_groups = "checkers", "programs", "rehearsal", *SERVICES
+    in_groups = "checkers", "operations", "programs", "rehearsal", *SERVICES
     assert {name for name, folder in there.items() if folder not in in_groups} - named <= {
         "__init__.py",
         "__main__.py",
