@@ -224,7 +224,9 @@ def _members_only(facts: Facts, charters: Charters) -> Charters:
     votes = tuple((nodeid, 1) for nodeid in sorted(facts.ring.members))
     voters = Voters(votes, is_proof_only=wish.voters.is_proof_only)
     lease_ms = round(1000 * charters.awaited_lease)
-    return Charters((Charter(voters, lease_ms, wish.device_ms, wish.requires_fence),))
+    # A member in maintenance has let its lease run out, and would stop its services if it needed one again.
+    unleased = tuple(nodeid for nodeid, _ in votes if all(nodeid in one.unleased for one in charters.each))
+    return Charters((Charter(voters, lease_ms, wish.device_ms, wish.requires_fence, unleased=unleased),))
 
 
 def wait_for_member(facts: Facts, nodeid: int, ended_at: float) -> Wait:
