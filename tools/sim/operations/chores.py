@@ -93,8 +93,15 @@ class Chores:
         if members and all(machines[one].is_destroyed for one in node.listed if one not in members):
             self._terminal.run(node, "corosync-quorumtool", "-e", str(len(members)))
 
+    def _may_edit(self, node: ConfiguredNode) -> bool:
+        """Return False for a voter whose corosync.conf differs, because all nodes would get that file.
+
+        aisctl shows what that changes, and the operator would not confirm it.
+        """
+        return node.up and self._site.voters.get(node.nodeid) not in ("disabled", "no-fence")
+
     def add(self, node: ConfiguredNode, new: ConfiguredNode) -> None:
-        if not node.up or new.texts or new.is_destroyed:
+        if not self._may_edit(node) or new.texts or new.is_destroyed:
             return
         word, run = f"{new.name}={files.address_of(new.nodeid)}", self._terminal.run
         if run(node, "aisctl", "node", "add", word, "--nodeid", str(new.nodeid)).status:
@@ -106,7 +113,7 @@ class Chores:
         self._site.do(new.start)
 
     def remove(self, node: ConfiguredNode, old: ConfiguredNode) -> None:
-        if not node.up or node is old or old.nodeid not in node.listed:
+        if not self._may_edit(node) or node is old or old.nodeid not in node.listed:
             return
         self._site.do(old.leave)
         self._site.wait(STOP_TIMEOUT, lambda: not old.up)
