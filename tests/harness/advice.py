@@ -13,6 +13,9 @@ from typing import Final, NamedTuple
 
 from tests.harness.pages import ROOT
 
+FOR_DEVELOPERS: Final = (ROOT / "tools/sim/services", ROOT / "tools/sim/operations")
+"""The checkers and the simulated operator, whose texts advise nothing."""
+
 FIELD: Final = "§"
 """Stands for a field of an f-string, or of a template for `str.format`."""
 
@@ -70,7 +73,7 @@ def product_strings() -> list[tuple[str, str]]:
         (f"{path.relative_to(ROOT)}:{line}", text)
         for folder in ("aisexec", "guard", "ipc", "libais", "tools")
         for path in sorted((ROOT / folder).rglob("*.py"))
-        if not path.is_relative_to(ROOT / "tools/sim/services")  # checkers, which speak to developers
+        if not any(map(path.is_relative_to, FOR_DEVELOPERS))
         for line, text in strings_of(path.read_text())
         if " " in text
     ]
