@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 import click
@@ -42,10 +42,11 @@ def _without_early_ring(file: CorosyncFile, before: int) -> None:
         )
 
 
-def _confirm_off(name: str, nodeid: str) -> None:
-    """Pass on the operator's word, so that no partition waits for the node after its removal."""
+def _confirm_off(nodes: Mapping[str, str]) -> None:
+    """Pass on the operator's word, so that no partition waits for these nodes after their removal."""
     with connect() as amf:
-        Request(amf, name, no_wait=True, timeout=0.0).send(Operation.GONE, nodeid)
+        for name, nodeid in nodes.items():
+            Request(amf, name, no_wait=True, timeout=0.0).send(Operation.GONE, nodeid)
 
 
 @contextmanager
@@ -107,14 +108,14 @@ def add(word: str, nodeid: int | None) -> int:
 
 
 @click.command()
-@click.argument("name")
+@click.argument("names", metavar="NAME...", nargs=-1, required=True)
 @output.yes_option
 @output.json_option
-def remove(name: str) -> int:
-    """Remove a stopped or dead node from corosync.conf and from the `nodes` lines of amf.conf, on all nodes.
+def remove(names: Sequence[str]) -> int:
+    """Remove stopped or dead nodes from corosync.conf and from the `nodes` lines of amf.conf, on all nodes.
 
-    First run `systemctl disable --now corosync` on that node, or make sure that it is powered off. As with
-    `aisctl node confirm-off`, its services fail over at once, so this can lose data if it is still running.
+    First run `systemctl disable --now corosync` on each, or make sure that it is powered off. As with `aisctl
+    node confirm-off`, its services fail over at once, so this can lose data if it is still running.
 
     two_node, expected_votes and the timeouts follow the number of nodes. Comments and layout stay. This needs
     root, quorum and an encrypted cluster.
@@ -122,31 +123,38 @@ def remove(name: str) -> int:
     with Files() as files:
         state = files.state()
         loaded = dict(state.files)
-        file = CorosyncFile(loaded[COROSYNC_CONF] or "")
-        node = file.node(name)
-        if node is None:
-            known = ", ".join(item.text for item in file.items("nodelist.node", "name"))
-            raise CommandError(
-                f"there is no node {name} in nodelist" + (f"; it has {known}" if known else "")
-            )
-        name, nodeid = value_of(node, "name") or name, value_of(node, "nodeid")
-        if nodeid in map(str, state.members):
-            advice = "Run `systemctl disable --now corosync` there, and then this command on another node."
-            raise CommandError(f"{name} is running\n{advice}")
+        file, amf_text = CorosyncFile(loaded[COROSYNC_CONF] or ""), loaded[AMF_CONF]
+        nodes = dict(_stopped_node(file, name, state.members) for name in names)
+        before = len(file.sections("nodelist.node"))
         with _editing(file):
-            remove_node(file, node)
-            _without_early_ring(file, before=len(file.sections("nodelist.node")) + 1)
-            texts = {COROSYNC_CONF: file.text}
-            if (old := loaded[AMF_CONF]) is not None and (new := without_node(old, name)) != old:
-                texts[AMF_CONF] = new
+            for name in nodes:
+                node = file.node(name)
+                assert node is not None
+                remove_node(file, node)
+                amf_text = amf_text and without_node(amf_text, name)
+            _without_early_ring(file, before)
+        texts = {COROSYNC_CONF: file.text} | ({} if amf_text == loaded[AMF_CONF] else {AMF_CONF: amf_text})
+        named, each = ", ".join(nodes), next(iter(nodes)) if len(nodes) == 1 else "each of them"
         question = (
-            f"The other nodes will take over from {name} without fencing it. If it is only cut off, services"
-            f" run twice and can lose data. Is {name} stopped or powered off, and should it be removed?"
+            f"The other nodes will take over from {named} without fencing. If a node is only cut off,"
+            f" services run twice and can lose data. Is {each} stopped or powered off, and should it be"
+            " removed?"
         )
         proposal = Proposal(state, texts, allows_missing=True)
-        document, text = confirm_and_apply(
-            files, proposal, question, lambda: _confirm_off(name, nodeid or name)
-        )
-    advice = f"{name} still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
-    output.result({**document, "removed": name}, f"{text}\n{advice}")
+        document, text = confirm_and_apply(files, proposal, question, lambda: _confirm_off(nodes))
+    advice = "still has the key. Delete its corosync.conf and authkey, so that it cannot start again."
+    output.result({**document, "removed": named}, "\n".join([text, *(f"{name} {advice}" for name in nodes)]))
     return output.OK
+
+
+def _stopped_node(file: CorosyncFile, name: str, members: Sequence[int]) -> tuple[str, str]:
+    """Return the name and the id of a node that is in the nodelist, and is no member."""
+    node = file.node(name)
+    if node is None:
+        known = ", ".join(item.text for item in file.items("nodelist.node", "name"))
+        raise CommandError(f"there is no node {name} in nodelist" + (f"; it has {known}" if known else ""))
+    name, nodeid = value_of(node, "name") or value_of(node, "nodeid") or name, value_of(node, "nodeid")
+    if nodeid in map(str, members):
+        advice = "Run `systemctl disable --now corosync` there, and then this command on another node."
+        raise CommandError(f"{name} is running\n{advice}")
+    return name, nodeid or name

@@ -120,7 +120,11 @@ class Chores:
         self.destroy(old)
         self._site.wait(NOTICED_AFTER)
         self._accept_risk(f"the removal of {old.name}")
-        self._terminal.run(node, "aisctl", "node", "remove", old.name)
+        listed = [self._site.named(str(nodeid)) for nodeid in sorted(node.listed) if nodeid != old.nodeid]
+        dead = [one.name for one in listed if one is not None and one.is_destroyed]
+        # As the manual says, the dead nodes are removed together if the others would have no quorum.
+        more = dead if len(listed) > 2 and 2 * len(dead) >= len(listed) else []
+        self._terminal.run(node, "aisctl", "node", "remove", old.name, *more)
 
     # Backups. `aisctl state backup` and `restore` need a real state directory, so these follow them.
 

@@ -53,7 +53,7 @@ OPERATOR_VERBS: dict[str, str] = {
     "board": "NODE broken|repaired: make the node's fence device unreachable, or repair it",
     "reinstall": "NODE: power the machine off, and start it with an empty state directory",
     "maintenance": "NODE on|off: run `aisctl maintenance` on the node",
-    "expect": "NODE: run `corosync-quorumtool -e` on the node, if all absent nodes are destroyed",
+    "expect": "NODE: lower the expected votes to those of its ring, if all absent nodes are destroyed",
     "add": "NODE MEMBER: run `aisctl node add` on NODE, and start the spare MEMBER with NODE's files",
     "remove": "NODE MEMBER: shut MEMBER down permanently, and run `aisctl node remove` on NODE",
     "backup": "NODE: back up the node's durable state",

@@ -97,7 +97,8 @@ def dangers(old: ExecutiveOptions, new: Reconfiguration, members: Sequence[int])
     if with_device < needed and not is_tie:
         yield (
             f"The running nodes would have {with_device} of the {needed} votes that quorum needs, and all"
-            " services would stop. Start the nodes that are down, and add one node at a time."
+            " services would stop. Start the nodes that are down, and add one node at a time. If several"
+            " nodes will never return, remove them with one command."
         )
         return
     absent = old.addresses.keys() & options.addresses.keys() - set(members)
