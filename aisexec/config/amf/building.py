@@ -11,6 +11,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node as ListedNode
 from aisexec.config.problems import Problems, Where
+from aisexec.config.types.canonical import hash_of
 from aisexec.config.types.cluster import Alert, Cluster, Group, Instance, Node, NodeCheck, Unit
 
 MANY: Final = 64
@@ -153,10 +154,7 @@ class Builder:
         )
         if not made.groups:
             return made
-        import hashlib  # imported late because most nodes have no amf.conf
-
-        digest = hashlib.blake2b(repr(made).encode(), digest_size=8).digest()
-        return replace(made, digest=int.from_bytes(digest, "little") or 1)
+        return replace(made, digest=int.from_bytes(hash_of(made), "little") or 1)
 
     # Value parsers.
 

@@ -3,15 +3,14 @@
 Entities are identified by their index in `Cluster`. The terms are the SA Forum's: a service unit is a set of
 components on one node, and a service instance is work that is assigned to units. Times are in seconds.
 
-Do not rename a class, field or enum member here. The configuration digest is computed from `repr`, and nodes
-with different digests do not run services together, so a rename would break rolling upgrades.
+Every class, field and enum member needs an entry in canonical.py, from which digests are computed.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
 """The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""
@@ -24,31 +23,6 @@ OCF_ROOT: Final = "/usr/lib/ocf"
 
 META: Final = "OCF_RESKEY_CRM_meta_"
 """The prefix of the environment variables that hold an OCF resource's meta attributes."""
-
-
-def added(default: Any) -> Any:
-    """Declare a field that is left out of the configuration digest while it has its default value.
-
-    A new release can then add the field and still compute the same digest as the previous release.
-    """
-    return field(default=default, metadata={"added": True})
-
-
-class Described:
-    """A base class that provides the `repr` from which the configuration digest is computed.
-
-    Fields declared with `added` are omitted while they have their default values.
-    """
-
-    __slots__ = ()
-
-    def __repr__(self) -> str:
-        members = [
-            f"{one.name}={value!r}"
-            for one in fields(self)  # type: ignore[arg-type]
-            if (value := getattr(self, one.name)) != one.default or not one.metadata
-        ]
-        return f"{type(self).__qualname__}({', '.join(members)})"
 
 
 class Redundancy(Enum):
@@ -218,8 +192,8 @@ class WebhookFormat(Enum):
     ALERTMANAGER = "alertmanager"
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Alert(Described):
+@dataclass(frozen=True, slots=True)
+class Alert:
     """A command or a webhook that is told of events. Only its name may be shown: the rest can be secret."""
 
     name: str
@@ -234,7 +208,7 @@ class Alert(Described):
     user: str = ""
     timeout: float = 30.0
     timestamp_format: str = "%H:%M:%S.%06N"
-    format: WebhookFormat = added(WebhookFormat.EVENT)  # noqa: RUF009
+    format: WebhookFormat = WebhookFormat.EVENT
 
 
 class Allowance(NamedTuple):
@@ -249,8 +223,8 @@ UNIT_RESTARTS: Final = Allowance(2, 300.0)
 REPAIRS: Final = Allowance(1, 1200.0)
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Component(Described):
+@dataclass(frozen=True, slots=True)
+class Component:
     """The smallest entity that AMF starts and stops, such as a process, an address or a file system."""
 
     name: str
@@ -283,39 +257,39 @@ class Component(Described):
     """True if the component can be active for some CSIs and standby for others at the same time."""
     types: tuple[str, ...] = ()
     """The CSI types that the component can serve. If empty, the only type is the component's name."""
-    user: str = added("")
+    user: str = ""
     """The NAME or NAME:GROUP that the component's commands run as. Empty means root."""
-    directory: str = added("/")
+    directory: str = "/"
     """The working directory of the component's commands."""
-    limits: tuple[tuple[str, int, int], ...] = added(())
+    limits: tuple[tuple[str, int, int], ...] = ()
     """The resource limits of the component's commands, as in `programs.Command`."""
-    mount: tuple[str, str, str, str] = added(("", "", "", ""))
+    mount: tuple[str, str, str, str] = ("", "", "", "")
     """The device, directory, type and options of a file system, as in `programs.Mount`."""
-    carries: bool = added(False)
+    carries: bool = False
     """True if file systems depend on the component. The guard unmounts them before it stops the component."""
-    instance: str = added("")
+    instance: str = ""
     """If set, the component runs only for the service instance with this label; otherwise for all."""
-    prepare: tuple[str, ...] = added(())
+    prepare: tuple[str, ...] = ()
     """A command that must succeed before each start."""
-    standby: bool = added(False)
+    standby: bool = False
     """True if the component runs in a standby unit as well as in an active one."""
-    promotes: bool = added(False)
+    promotes: bool = False
     """True if the component is a replica: its OCF agent promotes it when the unit becomes active."""
-    timeouts: tuple[tuple[str, float], ...] = added(())
+    timeouts: tuple[tuple[str, float], ...] = ()
     """The timeouts of an OCF agent's actions other than start and stop, by action."""
-    on_demand: bool = added(False)
+    on_demand: bool = False
     """True if the proxy starts the component only when it gets an active assignment.
 
     The SA Forum calls such a component non-pre-instantiable.
     """
+    check_options: CheckOptions = DEFAULT_CHECK_OPTIONS
+    probes: bool = True
+    """False if a virtual IP is added without a probe for a duplicate."""
 
     @property
     def wants_notifications(self) -> bool:
         """True if the agent is told of the starts, stops and role changes of its copies."""
         return dict(self.env).get(f"{META}notify", "true" if self.promotes else "false") == "true"
-    check_options: CheckOptions = added(DEFAULT_CHECK_OPTIONS)  # noqa: RUF009
-    probes: bool = added(True)
-    """False if a virtual IP is added without a probe for a duplicate."""
 
     @property
     def setup(self) -> Component:
@@ -336,21 +310,9 @@ class Component(Described):
         is_one = self.instantiate[:2] == START_UNIT and len(self.instantiate) == 3
         return self.instantiate[2] if is_one else ""
 
-    @property
-    def key(self) -> str:
-        """A hash of the component's setup. A restarted daemon uses it to detect changed settings."""
-        return self.setup.full_key
 
-    @property
-    def full_key(self) -> str:
-        """A hash of all settings, which is the key that release 1.3.4 leaves with the guard."""
-        from hashlib import blake2b  # imported late, because most nodes have no amf.conf
-
-        return blake2b(repr(self).encode("utf-8", "surrogateescape"), digest_size=8).hexdigest()
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class Unit(Described):
+@dataclass(frozen=True, slots=True)
+class Unit:
     """A service unit: components that run together on one node."""
 
     number: int
@@ -363,9 +325,9 @@ class Unit(Described):
     """The node that hosts the unit, or 0 if it runs wherever its components register."""
     components: tuple[Component, ...]
     """The components in the order in which they start."""
-    in_order: bool = added(False)
+    in_order: bool = False
     """True if each component depends on the earlier ones, so that a failure also restarts the later ones."""
-    unfenced_takeover: bool = added(False)
+    unfenced_takeover: bool = False
     """True if another node may mount the unit's exclusive disks without proof that this one has let go."""
 
     @property
@@ -391,8 +353,8 @@ class Part(NamedTuple):
     """The components that serve this CSI, if amf.conf lists them."""
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Instance(Described):
+@dataclass(frozen=True, slots=True)
+class Instance:
     """A service instance: work that is assigned to a unit as a whole."""
 
     number: int
@@ -405,8 +367,8 @@ class Instance(Described):
     standby: int = 1
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Group(Described):
+@dataclass(frozen=True, slots=True)
+class Group:
     """A service group: units that can take over from each other."""
 
     number: int
@@ -431,22 +393,22 @@ class Group(Described):
     """How many times a failed unit is repaired automatically, and so stays eligible for assignments."""
     adjusts: bool = False
     """True if instances fail back to their preferred units automatically."""
-    beside: tuple[int, ...] = added(())
+    beside: tuple[int, ...] = ()
     """The groups that must be active on a node for this group to run there (`with` in amf.conf)."""
-    needs: tuple[int, ...] = added(())
+    needs: tuple[int, ...] = ()
     """The groups that start before this one and stop after it (`after` in amf.conf)."""
-    node_checks: tuple[NodeCheck, ...] = added(())
-    optional: bool = added(False)
+    node_checks: tuple[NodeCheck, ...] = ()
+    optional: bool = False
     """True if the groups in `beside` stay where they are when this group cannot run there."""
-    apart: tuple[int, ...] = added(())
+    apart: tuple[int, ...] = ()
     """The groups that this one gives way to, and is never active beside. The relation has no cycles."""
-    prefers_apart: tuple[int, ...] = added(())
+    prefers_apart: tuple[int, ...] = ()
     """The groups that this one gives way to if it has another node (`prefer_apart` in amf.conf)."""
-    failback: float | None = added(None)
+    failback: float | None = None
     """The time for which a preferred node must be usable before the group returns to it. None means never."""
-    enabled: bool = added(True)
+    enabled: bool = True
     """False if the group is defined but must not run."""
-    hooks: tuple[Hook, ...] = added(())
+    hooks: tuple[Hook, ...] = ()
 
     @property
     def is_single_copy(self) -> bool:
@@ -459,8 +421,8 @@ class Group(Described):
         return self.apart + self.prefers_apart
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Node(Described):
+@dataclass(frozen=True, slots=True)
+class Node:
     """A node that hosts units."""
 
     name: str
@@ -469,8 +431,8 @@ class Node(Described):
     """How many unit failures are tolerated before the node gets no more work. None means no limit."""
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Cluster(Described):
+@dataclass(frozen=True, slots=True)
+class Cluster:
     """The whole of amf.conf."""
 
     digest: int = 0
@@ -481,8 +443,8 @@ class Cluster(Described):
     groups: tuple[Group, ...] = ()
     units: tuple[Unit, ...] = ()
     instances: tuple[Instance, ...] = ()
-    alerts: tuple[Alert, ...] = added(())
-    any_node: bool = added(False)
+    alerts: tuple[Alert, ...] = ()
+    any_node: bool = False
     """True if components may register on nodes that `nodes` lacks, as in a `group` without a nodelist."""
 
 

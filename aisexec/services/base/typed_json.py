@@ -20,8 +20,8 @@ CACHED_MAX: Final = 512
 
 
 def plain(value: Any) -> Any:
-    """Convert a value to JSON types. As in AMF's digest, `added` fields at their defaults are
-    left out, so that releases agree on the fingerprint.
+    """Convert a value to JSON types. A dataclass field that has metadata is left out while it has its
+    default, so that an earlier release can read the result.
     """
     if isinstance(value, Enum):
         return value.value
@@ -34,7 +34,7 @@ def plain(value: Any) -> Any:
 
 
 def typed(kind: Any, value: Any) -> Any:
-    """Convert JSON to the annotated type. Numbers keep their type, because component keys hash the `repr`."""
+    """Convert JSON to the annotated type. Numbers keep their type, because 1 and 1.0 hash differently."""
     return _converter(kind)(value)
 
 

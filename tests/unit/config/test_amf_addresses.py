@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.config.types.canonical import key_of
 from tests.unit.config.test_amf import cluster, wrong
 
 WEB = "service web {{\naddress = 192.0.2.9/24\nrun = /bin/true\n{}\n}}\n"
@@ -38,7 +39,7 @@ def test_probe_option_changes_the_digest_only_if_it_is_off_and_restarts_nothing(
     )
     assert plain.digest == on.digest != off.digest
     assert [one.probes for one in off.units[0].components] == [False, True]
-    assert off.units[0].components[0].key == plain.units[0].components[0].key
+    assert key_of(off.units[0].components[0]) == key_of(plain.units[0].components[0])
 
 
 @pytest.mark.parametrize(

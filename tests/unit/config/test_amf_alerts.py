@@ -9,6 +9,7 @@ from aisexec.config.amf.load import build_cluster
 from aisexec.config.machine import Machine
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.canonical import as_text
 from aisexec.config.types.cluster import Alert, EventKind, Hook, LocalState
 from aisexec.host.config_files import install
 from aisexec.services.configuration.definitions.document import document_of, unpack_document
@@ -50,9 +51,9 @@ def test_alerts_and_hooks_are_parsed_distributed_and_change_no_component():
     assert cluster.units == plain.units
     document = document_of(cluster)
     assert unpack_document(document.data, document.fingerprint).cluster == cluster
-    assert "alerts" not in repr(plain)
-    assert " format=" not in repr(cluster)
-    assert "hooks" not in repr(plain)
+    assert "alerts" not in as_text(plain)
+    assert " format=" not in as_text(cluster)
+    assert "hooks" not in as_text(plain)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
+from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import CheckOptions
 from aisexec.services.configuration.definitions.document import document_of, unpack_document
 
@@ -93,7 +94,7 @@ def test_check_options_leave_the_key_of_a_step_alone(step):
         build(f"service a {{\n{step}\n{more}\n}}")[0].units[0].components[0] for more in ("", options)
     )
     assert (checked.check_options, checked.check.duration) == (CheckOptions(2, 3, "u"), 9.0)
-    assert checked.key == plain.key
+    assert key_of(checked) == key_of(plain)
 
 
 def test_check_option_needs_a_check():

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import zlib
-from functools import lru_cache
-from typing import Final, NamedTuple
+from functools import cache, lru_cache
+from types import UnionType
+from typing import Any, Final, NamedTuple, get_args, get_type_hints
 
+from aisexec.config.types.canonical import FORMS, as_json
 from aisexec.config.types.cluster import NOTHING, Cluster
-from aisexec.services.base.typed_json import plain, typed
+from aisexec.services.base.typed_json import typed
 from aisexec.services.configuration.definitions.limits import DEFINITIONS_BYTES_MAX
 from aisexec.services.configuration.definitions.messages import NO_FILE
 
@@ -30,7 +32,7 @@ def document_of(cluster: Cluster) -> Document:
         return Document(cluster, NO_FILE, b"")
     import json  # imported late, because most nodes have no amf.conf
 
-    text = json.dumps(plain(cluster), separators=(",", ":"), sort_keys=True).encode()
+    text = json.dumps(as_json(cluster), separators=(",", ":"), sort_keys=True).encode()
     return Document(cluster, _fingerprint(text), zlib.compress(text))
 
 
@@ -44,12 +46,34 @@ def unpack_document(data: bytes, fingerprint: bytes) -> Document:
             raise ValueError(f"the definitions exceed DEFINITIONS_BYTES_MAX ({DEFINITIONS_BYTES_MAX} bytes)")
         if _fingerprint(text) != fingerprint:
             raise ValueError("the definitions are incomplete or damaged")
-        cluster: Cluster = typed(Cluster, json.loads(text))
+        cluster: Cluster = _from_json(Cluster, json.loads(text))
     except (zlib.error, RecursionError, TypeError, OverflowError) as error:
         raise ValueError(f"the definitions are malformed: {error}") from None
     if not _is_consistent(cluster):
         raise ValueError("the definitions refer to entities that they do not contain")
     return Document(cluster, fingerprint, data)
+
+
+_field_types: Final = cache(get_type_hints)
+
+
+def _from_json(kind: Any, value: Any) -> Any:
+    """Reverse `as_json`. The annotations choose the classes, so untrusted input cannot."""
+    arguments = get_args(kind)
+    if isinstance(kind, UnionType) and value is not None:
+        return _from_json(arguments[0], value)
+    if arguments[-1:] == (...,) and isinstance(value, list):
+        return tuple(_from_json(arguments[0], one) for one in value)
+    if (form := FORMS.get(kind)) is None:
+        return typed(kind, value)
+    attributes, types = form.attributes, _field_types(kind)
+    if issubclass(kind, tuple):
+        is_complete = isinstance(value, list) and len(value) == len(attributes)
+        value = dict(zip(attributes, value, strict=True)) if is_complete else None
+    if not (isinstance(value, dict) and value.keys() <= attributes.keys()):
+        raise TypeError(f"expected {form.name}")
+    members = {name: _from_json(types[attributes[name]], item) for name, item in value.items()}
+    return kind(**{attributes[name]: item for name, item in {**form.optional, **members}.items()})
 
 
 def _fingerprint(text: bytes) -> bytes:

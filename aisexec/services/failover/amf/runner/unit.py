@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
+from aisexec.config.types.canonical import hash_of, key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery, Unit
 from aisexec.services.base.programs import Busy, Ended, Held, Watched, describe_exit
 from aisexec.services.failover.amf.drivers.dispatcher import NoAnswer, Steps, Waiter
@@ -219,7 +220,7 @@ class UnitRunner:
                 continue
             _, key, number = held[component.name]
             unit.running.add(component.name)
-            if key.removesuffix(PROMOTED_SUFFIX) in (component.key, component.full_key):
+            if key.removesuffix(PROMOTED_SUFFIX) in (key_of(component), hash_of(component).hex()):
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.agent.promoted = component.name
                 self._env.exit_requests[component.name] = number

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Kind, Recovery
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import Fault, Mode
@@ -23,7 +24,7 @@ UNFENCED_POLL_INTERVAL: Final = 1.0
 """Seconds between tests of whether the node is unfenced, while a unit waits to retry its start."""
 
 PROMOTED_SUFFIX: Final = "+"
-"""The suffix that is appended to `Component.key` while the component is a promoted replica.
+"""The suffix that is appended to a component's key while the component is a promoted replica.
 
 The guard stores the key and returns it to a restarted daemon, which thus learns the replica's role.
 """
@@ -144,8 +145,7 @@ class UnitSteps:
         """Resume monitoring a component that kept running during a daemon restart."""
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
-            # Send the guard `component.key`, the hash of the component's setup. If the previous daemon was
-            # release 1.3.4, the guard still has that release's hash (`full_key`).
+            # Send the key again, because a daemon of release 1.3.4 has left the hash of all settings instead.
             self._keep_across_restart(component)
             self._unit.checks.start(component)
 
@@ -156,7 +156,7 @@ class UnitSteps:
         """
         if not component.aware:
             suffix = PROMOTED_SUFFIX if component.name == self._unit.agent.promoted else ""
-            self._env.host.programs.keep(component.name, component.key + suffix)
+            self._env.host.programs.keep(component.name, key_of(component) + suffix)
 
     # Replicas.
 
