@@ -1,8 +1,8 @@
 """Overwrites a file that holds one number, such as the ring id, without letting the disk hold up the token.
 
 The number has to survive a crash of the daemon from the moment when `store` returns. Normally the page cache
-ensures that. If the file does not take the number at once, a copy in shared memory stands in, which lasts as
-long as the page cache would: until the machine stops.
+ensures that. If the file does not take the number at once, a copy in memory stands in, which lasts as long as
+the page cache would: until the machine stops.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from typing import Final
 from urllib.parse import quote
 
 from aisexec.host.background_writer import BackgroundWriter
-from aisexec_ipc import shared_memory
+from aisexec.host.guard_files import RUNTIME_DIRECTORY
+from aisexec_ipc.shared_memory import SHM_DIRECTORY
 
 WRITE_WAIT: Final = 0.005
 """The seconds that the event loop waits for a write, which normally takes some microseconds."""
@@ -26,13 +27,15 @@ QUOTED_PATH_MAX: Final = 230
 
 
 class NumberFile:
-    """The writer of one file, and the file's copy in shared memory."""
+    """The writer of one file, and the file's copy in memory."""
 
     def __init__(self, path: str, write: Callable[[bytes], None]) -> None:
         """`write` gets the content in a thread, and raises OSError if it fails."""
         self._path = path
         name = quote(os.fsencode(path.strip("/")), safe="")[-QUOTED_PATH_MAX:]
-        self._copy = f"{shared_memory.SHM_DIRECTORY}/aisexec-unwritten-{name}"
+        # Any user could occupy the copy's name in shared memory, so only a daemon without root uses that.
+        self._directory = RUNTIME_DIRECTORY if os.access(RUNTIME_DIRECTORY, os.W_OK) else SHM_DIRECTORY
+        self._copy = f"{self._directory}/aisexec-unwritten-{name}"
         self._write = write
         self.writer = BackgroundWriter(self._write_in_thread)
         self._pending: bytes | None = None
@@ -42,7 +45,7 @@ class NumberFile:
 
     def unwritten(self, size: int) -> bytes:
         """Return the `size` bytes that an earlier daemon could not write to the file, or zeros."""
-        with suppress(OSError), open(shared_memory.open_existing(self._copy, read_only=True), "rb") as copy:
+        with suppress(OSError), open(self._copy, "rb", opener=_open) as copy:
             status = os.fstat(copy.fileno())
             # Any user can create a file in shared memory.
             if stat.S_ISREG(status.st_mode) and (status.st_uid, status.st_size) == (os.geteuid(), size):
@@ -61,7 +64,7 @@ class NumberFile:
                     self._make_copy(content)
         except OSError as error:
             return (
-                f"Cannot keep a copy of {self._path} in {shared_memory.SHM_DIRECTORY} until its disk has"
+                f"Cannot keep a copy of {self._path} in {self._directory} until its disk has"
                 f" taken it: {error.strerror}. Check both before you restart the daemon."
             )
         return None
@@ -75,12 +78,17 @@ class NumberFile:
 
     def _make_copy(self, content: bytes) -> None:
         new = f"{self._copy}.new"
-        shared_memory.remove(new)
-        with open(shared_memory.create(new, len(content)), "wb") as copy:
+        with suppress(FileNotFoundError):
+            os.unlink(new)
+        with open(new, "xb", opener=_open) as copy:
             copy.write(content)
         os.replace(new, self._copy)
 
     def forget_copy(self) -> None:
-        """Remove the copy from shared memory."""
+        """Remove the copy."""
         with suppress(OSError):  # it belongs to another user, and is never read
-            shared_memory.remove(self._copy)
+            os.unlink(self._copy)
+
+
+def _open(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)

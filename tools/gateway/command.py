@@ -75,7 +75,8 @@ def _ask_daemon(urls: str) -> tuple[Gateway, Problems]:
             with cmap.Handle() as keys:
                 return gateway_from_cmap(get, urls, problems), problems
         except CsException as error:
-            reason = NOT_ADMITTED if isinstance(error, AccessError) else str(error)
+            denied = f"{NOT_ADMITTED}, or restart the daemon if it is older than this gateway"
+            reason = denied if isinstance(error, AccessError) else str(error)
         if reason != logged:
             logged = reason
             log(f"Cannot get the settings from the daemon; retrying: {reason}")

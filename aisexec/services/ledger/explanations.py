@@ -45,6 +45,9 @@ from aisexec_ipc.steps import (
     power_off,
 )
 
+EXAMINED_MAX: Final = 8
+"""How many other absent nodes the advice about one node considers. The status gives advice about each."""
+
 WAITING_KEY: Final = "runtime.aisexec.waiting_for"
 WAIT_FOR_ALL_KEY: Final = "runtime.votequorum.wait_for_all_status"
 LEVEL_KEY: Final = "runtime.aisexec.protocol_level"
@@ -184,7 +187,8 @@ class Explanations:
         fences, now = self._fences, self._context.now
         name, absence = fences.name_of(nodeid), fences.decision.absences.get(nodeid)
         if nodeid == UNLISTED:
-            lower = configure("lower expected_votes in corosync.conf on all nodes, and reload")
+            how, gone = "lower expected_votes in corosync.conf on all nodes, and reload", Condition(Fact.GONE)
+            lower = Advice.of(Step(Act.CONFIGURE, subject=how, requires=(gone,), may_lose_data=True))
             what = "all nodes that expected_votes counts to join once"
             return Obstacle(what, Advice.of(act(Act.BRING_BACK)) | lower)
         if fences.is_restarting(nodeid):
@@ -282,7 +286,7 @@ class Explanations:
         """
         fences, name = self._fences, self._fences.name_of(nodeid)
         awaited = (one for one in fences.decision.awaited(Use.SERVICES) if one not in (nodeid, UNLISTED))
-        manual = (one for one in awaited if self.release_of(one) is Release.OPERATOR)
+        manual = (one for one in islice(awaited, EXAMINED_MAX) if self.release_of(one) is Release.OPERATOR)
         nodes = [nodeid, *islice(manual, NAMED_MAX - 1)]
         repair = Advice.of(act(Act.REPAIR_FENCE, name)) if fences.is_failing(nodeid) else NO_ADVICE
         confirmation = (power_off if any(map(self.is_removed, nodes)) else confirm_off)(*self._names(nodes))

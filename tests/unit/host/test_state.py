@@ -30,11 +30,10 @@ pytestmark = pytest.mark.tier("test")
 
 
 @pytest.fixture(autouse=True)
-def shared_memory(tmp_path_factory, monkeypatch):
+def copies(tmp_path_factory, monkeypatch):
     """Keep the copies of unwritten numbers out of /dev/shm, and let `store` wait for a busy machine."""
     directory = tmp_path_factory.mktemp("shm")
-    monkeypatch.setattr(number_file.shared_memory, "SHM_DIRECTORY", str(directory))
-    monkeypatch.setattr(number_file.shared_memory, "_object_name", lambda path: None)
+    monkeypatch.setattr(number_file, "RUNTIME_DIRECTORY", str(directory))
     monkeypatch.setattr(number_file, "WRITE_WAIT", 20.0)
     return directory
 
@@ -114,7 +113,7 @@ KINDS = pytest.mark.parametrize("make", [lambda path: RingIdFile(path, 1), Expec
 
 
 @KINDS
-def test_number_that_the_disk_refuses_survives_a_restart(make, tmp_path, monkeypatch, shared_memory) -> None:
+def test_number_that_the_disk_refuses_survives_a_restart(make, tmp_path, monkeypatch, copies) -> None:
     def no_space(*_: object) -> int:
         raise OSError(errno.ENOSPC, "full")
 
@@ -127,11 +126,11 @@ def test_number_that_the_disk_refuses_survives_a_restart(make, tmp_path, monkeyp
     assert file.file.writer.writes().error == "full (28)"
     assert (stored_number(file), make(str(tmp_path)).load()) == (17, 21)
     file.file.writer.close()
-    assert (stored_number(file), list(shared_memory.iterdir())) == (21, [])
+    assert (stored_number(file), list(copies.iterdir())) == (21, [])
 
 
 @KINDS
-def test_number_survives_a_crash_while_the_disk_hangs(make, tmp_path, monkeypatch, shared_memory) -> None:
+def test_number_survives_a_crash_while_the_disk_hangs(make, tmp_path, monkeypatch, copies) -> None:
     file, repaired = make(str(tmp_path)), threading.Event()
     file.load()
     file.store(17)
@@ -145,13 +144,13 @@ def test_number_survives_a_crash_while_the_disk_hangs(make, tmp_path, monkeypatc
     finally:
         repaired.set()
     assert file.file.writer.is_written(file.path, 20)
-    assert (stored_number(file), list(shared_memory.iterdir())) == (25, [])
+    assert (stored_number(file), list(copies.iterdir())) == (25, [])
 
 
-def test_number_that_nothing_takes_is_reported(tmp_path: Path, shared_memory) -> None:
-    shared_memory.rmdir()
+def test_number_that_nothing_takes_is_reported(tmp_path: Path, copies) -> None:
+    copies.rmdir()
     file = RingIdFile(str(tmp_path / "gone"), 1)
-    assert (file.store(21) or "").startswith(f"Cannot keep a copy of {file.path} in {shared_memory}")
+    assert (file.store(21) or "").startswith(f"Cannot keep a copy of {file.path} in {copies}")
 
 
 def test_start_that_waits_for_the_disk_names_it(monkeypatch) -> None:

@@ -40,6 +40,9 @@ from aisexec_ipc.steps import (
 
 NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
 
+ADVISED_MAX: Final = 8
+"""The most nodes in one service's advice. A page has many services, and must fit into one response."""
+
 
 def service_health(view: View, instance: Instance) -> ServiceHealth:
     """Return the health of a service."""
@@ -153,18 +156,15 @@ class _Service:
             return Verdict(Health.UNKNOWN, reason, WAIT, in_transition=True)
         if not view.participates:
             reason = "This node's amf.conf differs from the cluster's, so it does not know what runs."
-            elsewhere = look("status", on=[view.names[one] for one in sorted(table.present)])
+            elsewhere = look("status", on=[view.names[one] for one in sorted(table.present)[:ADVISED_MAX]])
             return Verdict(Health.UNKNOWN, reason, NOT_BY_HAND | SAME_DEFINITIONS | elsewhere)
         if not view.quorate:
             others = view.named(view.absences) or "the other nodes"
             here = view.here(self.group.number).words
             reason = f"This node has no quorum. The service {here}; its state on {others} is unknown."
-            listed = [view.names[nodeid] for nodeid, one in view.absences.items() if not one.is_removed]
-            step = (
-                NOT_BY_HAND
-                | view.bring_back(view.absences)
-                | (look("status", on=listed) if listed else NO_ADVICE)
-            )
+            absent = [nodeid for nodeid, one in view.absences.items() if not one.is_removed][:ADVISED_MAX]
+            elsewhere = look("status", on=[view.names[one] for one in absent]) if absent else NO_ADVICE
+            step = NOT_BY_HAND | view.bring_back(absent) | elsewhere
             if view.nodeid in view.votes.without_device:
                 reason += " The quorum device does not vote for this node."
             return Verdict(Health.UNKNOWN, reason, step, since=self._lost_since(view.absences))
