@@ -31,9 +31,10 @@ pytestmark = pytest.mark.tier("test")
 
 @pytest.fixture(autouse=True)
 def copies(tmp_path_factory, monkeypatch):
-    """Keep the copies of unwritten numbers out of /dev/shm, and let `store` wait for a busy machine."""
+    """Keep the copies of unwritten numbers out of /run, and let `store` wait for a busy machine."""
     directory = tmp_path_factory.mktemp("shm")
     monkeypatch.setattr(number_file, "RUNTIME_DIRECTORY", str(directory))
+    monkeypatch.setattr(number_file, "SHM_DIRECTORY", str(directory))
     monkeypatch.setattr(number_file, "WRITE_WAIT", 20.0)
     return directory
 

@@ -79,6 +79,7 @@ class Chores:
     def reinstall(self, node: ConfiguredNode) -> None:
         if node.can_start:
             self._site.do(node.replace_disk)
+            self._site.wait(NOTICED_AFTER)  # its programs end only if they find the machine off
             self._site.do(node.start)
 
     # Commands.
