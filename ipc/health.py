@@ -138,6 +138,8 @@ class ServiceHealth(_Advised):
     """The members that are ready to take over."""
     in_transition: bool = False
     """True while the cluster is starting, stopping or moving it, so that the state is about to change."""
+    failures: dict[str, int] = field(default_factory=dict, kw_only=True, hash=False)
+    """The failure count on each member that has one, by node name."""
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:

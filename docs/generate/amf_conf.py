@@ -15,7 +15,16 @@ from aisexec.config.amf.components import CHECK_PERIOD, MOUNT_TIMES
 from aisexec.config.amf.hooks import HOOK_KEYS, HOOKS
 from aisexec.config.amf.services import SERVICE_KEYS
 from aisexec.config.amf.steps import STEP_OPTIONS, STOP_COMMAND
-from aisexec.config.types.cluster import DEFAULT_TIMES, HOOK_TIMEOUT, LINK_CHECK, Alert, NodeCheck, Redundancy
+from aisexec.config.types.cluster import (
+    DEFAULT_TIMES,
+    FAILURE_TIMEOUT,
+    HOOK_TIMEOUT,
+    LINK_CHECK,
+    MIGRATION_THRESHOLD,
+    Alert,
+    NodeCheck,
+    Redundancy,
+)
 from aisexec_tools.monitoring.exporter.document import page_with
 
 PAGE: Final = Path(__file__).parents[1] / "reference" / "amf-conf.md"
@@ -153,6 +162,17 @@ SERVICE: Final = {
         "[Returns](../operating/placement.md#failback) to a preferred node once that node has been able "
         "to run the service for this long. With `yes`, the service returns at once.",
         "`no`",
+    ),
+    "migration_threshold": Key(
+        "NUMBER",
+        "[Moves](../operating/amf.md#when-a-service-fails) the service at this many failures on one node."
+        " With `0`, a step that keeps failing is always restarted on its node.",
+        str(MIGRATION_THRESHOLD),
+    ),
+    "failure_timeout": Key(
+        "DURATION",
+        "Resets a node's failure count after this long without a failure. With `0`, it does not expire.",
+        f"{FAILURE_TIMEOUT / 60:g} min",
     ),
     "enabled": Key(
         "no",

@@ -82,9 +82,9 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
         node.guard.inject("fail", "web", 10_000)
     begin = cluster.now
     cluster.pass_time(1000)
-    assert len([at for at in starts(cluster, begin) if at < begin + 2]) < 8
+    assert len([at for at in starts(cluster, begin) if at < begin + 2]) <= 5 * len(cluster.nodes)
     assert len(starts(cluster, begin + 700)) <= 12
-    first, *places, verdict, step = cluster.why("web")
+    first, *places, verdict, step = (line for line in cluster.why("web") if not line.startswith("Failures"))
     assert step.startswith("Next step: Remove the cause on alpha, and run: aisctl service clear web/alpha;")
     assert verdict.startswith("Health: failed. It is not running, and no node can run it")
     assert first == "web is not active on any node."

@@ -161,10 +161,12 @@ def test_dependent_service_is_restarted_in_order_without_quorum():
     files = "service files {\n mount = /dev/disk /srv\n run = /bin/files\n}\n"
     cluster = without_quorum(pair(files + WEB.replace("}", " with = files\n after = files\n}")))
     since = len(cluster.history.records)
-    for _ in range(10):
-        if ("ended", "files", "mount", 1) not in events(cluster, since, "ended"):
-            cluster.node("alpha").guard.kill("files", "program")
-            cluster.pass_time(1.5)
+    runner = cluster.engine().local.runners[0]
+    for _ in range(5):  # without quorum, `migration_threshold` does not end the restarts
+        runner.on_fault(runner.unit.components[0], "is no longer mounted")
+        runner.reconcile()
+        cluster.node("alpha").carry_out()
+        cluster.pass_time(1.5)
     seen = [one[:3] for one in events(cluster, since, "runs", "ended")]
     assert seen.index(("ended", "web", "program")) < seen.index(("ended", "files", "mount"))
     assert seen[-1][:2] == ("runs", "web")

@@ -309,7 +309,9 @@ def test_restart_loop_is_never_healthy_and_ends_after_a_quiet_time(nodes):
     web = service(cluster, "beta")
     assert (web.state, "it has failed repeatedly (last: program" in web.reason) == (Health.DEGRADED, True)
     cluster.pass_time(5)
-    assert service(cluster, "beta").state is Health.HEALTHY
+    assert "has reached its migration_threshold" in service(cluster, "beta").reason
+    assert cluster.order(Operation.REPAIRED, "web", at="beta") == "OK"
+    assert cluster.wait(lambda: service(cluster, "beta").state is Health.HEALTHY, 1)
 
 
 def test_service_that_has_stopped_for_a_shutdown_is_not_shown_as_running():

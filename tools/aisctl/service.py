@@ -289,7 +289,7 @@ def move(service: str, node: str | None, no_wait: bool, timeout: float) -> int:
 def clear(service: str, no_wait: bool, timeout: float) -> int:
     """Clear a service's failures, so that it may run again on the nodes where it has failed.
 
-    Fix the cause first. SERVICE/NODE clears the failures on that node only.
+    Its failure counts return to zero. Fix the cause first. SERVICE/NODE clears them on that node only.
     """
     with connect() as amf:
         request = Request(amf, service, no_wait, timeout)

@@ -119,6 +119,9 @@ def _explained(
         yield Line(text, one.state.value)
         if one.state is not Health.HEALTHY:
             yield from advice_lines(one, "    ")
+        if isinstance(one, ServiceHealth) and one.failures:
+            counts = ", ".join(f"{count} on {node}" for node, count in one.failures.items())
+            yield Line(f"    Failures: {output.cell(counts)}")
 
 
 def advice_lines(

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from aisexec.config.amf.building import Builder, suggest
+from aisexec.config.amf.failures import FAILURE_KEYS
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.steps import Step
 from aisexec.config.types.cluster import META, Component
@@ -55,7 +56,8 @@ def meta_variables(step: Step, builder: Builder) -> tuple[tuple[str, str], ...]:
             builder.problems.error(item.where, f"meta: invalid value notify={value}", "write true or false")
         elif variable in FOR_SCHEDULER:
             what = f"meta: {name!r} is passed to the agent, but does not change what the cluster does"
-            builder.problems.warning(item.where, what, "remove it")
+            write = f"write {variable} = {value} on a separate line" if variable in FAILURE_KEYS else ""
+            builder.problems.warning(item.where, what, write or "remove it")
         found.append((META + variable, _BOOLEANS.get(value.lower(), "") if variable == "notify" else value))
     return tuple(found)
 

@@ -11,6 +11,7 @@ from aisexec.config.amf.agent_options import check_notified
 from aisexec.config.amf.alerts import is_alert_line
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.components import cleanup, components_of, name_of
+from aisexec.config.amf.failures import FAILURE_KEYS, with_failure_options
 from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
@@ -25,7 +26,7 @@ from aisexec.config.types.disks import is_disk
 
 SERVICE_KEYS: Final = (
     "nodes", "copies", "cleanup", "with", "after", "node_checks", "address_probe", "unfenced_takeover",
-    *PLACEMENT_KEYS, *HOOK_KEYS,
+    *PLACEMENT_KEYS, *FAILURE_KEYS, *HOOK_KEYS,
 )  # fmt: skip
 
 
@@ -75,7 +76,7 @@ def add_service(block: Block, builder: Builder) -> None:
         group = replace(group, redundancy=Redundancy.N_PLUS_M, standby=0, max_active=1)
         labels = [_copy(name, number) for number in range(copies)]
         instances = [replace(_instance(label, dn, components, 1), standby=0) for label in labels]
-    group = with_placement(group, items, builder)
+    group = with_failure_options(with_placement(group, items, builder), items, builder)
     group = replace(group, node_checks=node_checks_of(items.get("node_checks"), builder))
     group = replace(group, hooks=hooks_of(items, builder, is_here=is_here))
     for key in ("with", "after", *SEPARATIONS):

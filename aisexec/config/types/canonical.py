@@ -94,6 +94,8 @@ FORMS: Final[Mapping[type, Form]] = {
             "failback": None,
             "enabled": True,
             "hooks": (),
+            "migration_threshold": 4,
+            "failure_timeout": 600.0,
         },
     ),
     model.Node: Form("Node", "name nodeid failovers"),

@@ -222,6 +222,9 @@ COMPONENT_RESTARTS: Final = Allowance(3, 60.0)
 UNIT_RESTARTS: Final = Allowance(2, 300.0)
 REPAIRS: Final = Allowance(1, 1200.0)
 
+MIGRATION_THRESHOLD: Final = 4
+FAILURE_TIMEOUT: Final = 600.0
+
 
 @dataclass(frozen=True, slots=True)
 class Component:
@@ -409,6 +412,10 @@ class Group:
     enabled: bool = True
     """False if the group is defined but must not run."""
     hooks: tuple[Hook, ...] = ()
+    migration_threshold: int = MIGRATION_THRESHOLD
+    """The number of failures on one node at which a `service` block moves to another. 0 means never."""
+    failure_timeout: float = FAILURE_TIMEOUT
+    """The time without a failure after which a node's failure count returns to zero. 0 means never."""
 
     @property
     def is_single_copy(self) -> bool:
@@ -446,6 +453,19 @@ class Cluster:
     alerts: tuple[Alert, ...] = ()
     any_node: bool = False
     """True if components may register on nodes that `nodes` lacks, as in a `group` without a nodelist."""
+
+
+def is_service_block(group: Group, unit: Unit) -> bool:
+    """Return True if a group and one of its units have the shape that a `service` block gives them.
+
+    The definitions cannot record their syntax, because they must stay equal to those of release 1.5.0.
+    """
+    return (
+        group.name == f"safSg={group.label},safApp={group.label}"
+        and unit.name == f"safSu={unit.node},{group.name}"
+        and (group.component_restarts, group.unit_restarts) == (COMPONENT_RESTARTS, UNIT_RESTARTS)
+        and not any(one.aware or one.kind is Kind.EXTERNAL or not one.restarts for one in unit.components)
+    )
 
 
 NOTHING: Final = Cluster()

@@ -213,6 +213,7 @@ service db {
     check_timeout = 20s
     every = 5s
     start = 60s
+    migration_threshold = 2
     with = disk-clone
     after = disk-clone
 }
@@ -296,7 +297,7 @@ def notes(text):
 def test_all_pacemaker_formats_give_the_same_services(run, source):
     text = run(source)
     assert sorted(services(text).strip().split("\n\n")) == SERVICES.strip().split("\n\n")
-    assert re.search("migration-threshold[^:]*: a step is restarted", notes(text))
+    assert re.search("migration-threshold[^:]*: a node that has reached it", notes(text))
     assert re.search("no-quorum-policy[^:]*: a partition without quorum always", notes(text))
     assert "agent: fence_ipmilan ip=192.0.2.102 " in text
     assert "password=..." in text

@@ -29,8 +29,10 @@ DEFAULTS: Final = (
     "resource-stickiness: a service without 'failback' stays where it is. Pacemaker's default of 0 also moves"
     " resources to balance the nodes.",
     "migration-threshold: Pacemaker's default restarts a failed resource in place for ever. aisexec moves a"
-    " service when restarts do not help, and a failed primary at once.",
-    "start-failure-is-fatal, failure-timeout: Pacemaker bans a node after one failed start, until a cleanup."
+    " service at its fourth failure on a node, and a failed primary at once.",
+    "failure-timeout: Pacemaker's default keeps a failure count until a cleanup. aisexec resets it after 10"
+    " minutes without a failure.",
+    "start-failure-is-fatal: Pacemaker bans a node after one failed start, until a cleanup."
     " aisexec retries the start, and tries the node again after 5 s to 10 minutes.",
     "Timeouts: an operation without one has 20 s in Pacemaker. Here it has the time from the agent's"
     " metadata,"

@@ -16,6 +16,7 @@ from aisexec_tools.importing.accounting import Element, Outcome
 from aisexec_tools.importing.translation import values
 from aisexec_tools.importing.translation.cluster import Cluster
 from aisexec_tools.importing.translation.draft import Block
+from aisexec_tools.importing.translation.failures import FAILURE_META, failure_lines
 from aisexec_tools.importing.translation.settings import Option, Settings, claim, refuse_all
 from aisexec_tools.importing.translation.steps import OPERATION_KEYS, Primitive, Step, add_operations, step_of
 
@@ -26,12 +27,6 @@ _ONE_COPY: Final = "a node runs at most one copy, and all copies are alike"
 META: Final[Mapping[str, Option]] = {
     "is-managed": Option(("true",), _LOST, _UNMANAGED),
     "maintenance": Option(("false",), _LOST, _UNMANAGED),
-    "migration-threshold": Option(
-        (), _DIFFERENT,
-        "a step is restarted up to three times in a minute, then its service twice, and then the service"
-        " moves",
-    ),
-    "failure-timeout": Option((), _DIFFERENT, "a node is tried again after 5 s to 10 minutes"),
     "multiple-active": Option(("stop_start",), _DIFFERENT, "all copies are stopped, and then one is started"),
     "allow-migrate": Option(("false",), _DIFFERENT, "a move is a stop and a start, not a live migration"),
     "priority": Option(("0",), _DIFFERENT, "services have no priorities; the one with 'apart' gives way"),
@@ -51,7 +46,7 @@ GROUP_META: Final[Mapping[str, Option]] = dict.fromkeys(
     ("ordered", "collocated"), Option(("true",), _LOST, "the steps of a service run in order and on one node")
 )
 CLONE_KEYS: Final = ("clone-max", "promotable", "promoted-max", "master-max", "notify", "interleave")
-META_KEYS: Final = (*META, "target-role", "resource-stickiness", "critical")
+META_KEYS: Final = (*META, *FAILURE_META, "target-role", "resource-stickiness", "critical")
 
 
 class Kind(Enum):
@@ -263,6 +258,7 @@ class Resources:
             meta.ignore(["interleave"], "it matters only for an order between clones")
             if meta.flag("notify", otherwise=False) and step.key == "agent" and resource.clone is not None:
                 block.lines.append(("meta", "notify=true"))
+        block.lines += failure_lines([one.primitive.meta for one in steps], resource.is_promotable)
         if resource.clone is not None:
             self._add_copies(block, resource, resource.clone)
 

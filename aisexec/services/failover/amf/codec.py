@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.messages import (
     ErrorCleared,
     ErrorReported,
     FailbackDue,
+    FailuresCounted,
     Fitness,
     FitnessReport,
     Go,
@@ -138,6 +139,7 @@ _REPLICA_REPORT = 24
 _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
 _DISKS_FREE, _OLD_GUARD = 56, 57
+_FAILURES = 58
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -216,6 +218,7 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
     ),
     ErrorCleared: lambda m: _Fields(Function.ERROR, unit=m.unit, instance=m.component),
     FailbackDue: lambda m: _Fields(Function.CONTINUE, detail=_FAILBACK_DUE, unit=m.unit),
+    FailuresCounted: lambda m: _Fields(Function.CONTINUE, m.failures, _FAILURES, m.unit),
     AdminCommand: lambda m: _Fields(
         Function.ADMIN, m.destination, m.operation, m.target.number, m.target.entity
     ),
@@ -261,6 +264,8 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return FitnessReport(op.unit, Fitness(Shortfall(op.instance), op.number, _unpack_text(payload)))
     if op.detail == _TROUBLE:
         return TroubleReport(op.unit, _unpack_text(payload), bool(op.number), bool(op.instance))
+    if op.detail == _FAILURES:
+        return FailuresCounted(op.unit, op.number)
     if op.detail == _KEEP:
         return Keep(op.number, _unpack_numbers(payload))
     if op.detail == _DISKS_FREE:

@@ -487,6 +487,8 @@ class Amf(Service):
             self._replicas.on_data_loss_accepted(command.target.number)
         if command.operation is Operation.RESTART:
             self.local.restart(units_of(self.table.cluster, command.target))
+        if command.operation is Operation.REPAIRED:
+            self.local.clear_failures(units_of(self.table.cluster, command.target))
 
     def _on_admin_state(self, sender: int, message: AdminState) -> None:
         table = self.table
@@ -594,6 +596,9 @@ class Amf(Service):
         winner, merged, table.present, status.participates = self.sync.agree()
         status.all_report = self._ledger.all_report(table.present)
         table.all_have_ledger = table.present <= self.context.members_with(Ledger.id)
+        table.has_previous_release = bool(self.context.previous_release)
+        if merged:
+            table.failures.clear()
         if merged and winner is not None:
             self._merge(winner)
         if not table.all_have_ledger:

@@ -282,6 +282,13 @@ class TroubleReport(NamedTuple):
     """True if the sender's guard has not reported what runs."""
 
 
+class FailuresCounted(NamedTuple):
+    """The failure count of a unit on the sender has changed. Release 1.5.0 reads this as `Continue`."""
+
+    unit: int
+    failures: int
+
+
 # Replicas.
 
 
@@ -414,7 +421,7 @@ class AgentNotified(NamedTuple):
 
 UnitReport = (
     AssignmentDone | StepPending | UnitPresence | ComponentPresence | UnitFailed | ErrorReported
-    | ErrorCleared | FailbackDue | TroubleReport
+    | ErrorCleared | FailbackDue | TroubleReport | FailuresCounted
 )  # fmt: skip
 
 AmfMessage = (

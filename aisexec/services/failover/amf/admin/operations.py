@@ -71,8 +71,8 @@ def validate(table: Table, command: AdminCommand) -> Verdict:
     elif operation is Operation.PROMOTE_WITH_DATA_LOSS:
         return _validate_promotion(table, command)
     elif operation is Operation.REPAIRED:
-        states = (table.units[unit] for unit in units_of(table.cluster, target))
-        faults = [one.fault or one.has_failed for one in states]
+        states = {unit: table.units[unit] for unit in units_of(table.cluster, target)}
+        faults = [one.fault or one.has_failed or unit in table.failures for unit, one in states.items()]
         if target.entity is Entity.NODE:
             faults.append(table.nodes[target.number].fault)
         return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
@@ -194,6 +194,7 @@ def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
     elif operation is Operation.REPAIRED:
         for unit in units_of(table.cluster, target):
             table.units[unit].has_failed = False
+            table.failures.pop(unit, None)
             updates.repair_unit(table, unit)
         if target.entity is Entity.NODE:
             updates.set_node_fault(table, target.number, "")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from aisexec.config.types.cluster import Instance, Unit
+from aisexec.config.types.cluster import Group, Instance, Unit
 from aisexec.services.failover.amf.admin.status import current_note
 from aisexec.services.failover.amf.admin.why_placed import why_placed
 from aisexec.services.failover.amf.admin.why_replicas import data_note, why_not_promoted
@@ -81,6 +81,17 @@ def _why_instance(table: Table, instance: Instance, now: int) -> Iterator[str]:
         choice = f"{ORDINALS[rank]} choice" if rank < len(ORDINALS) else f"choice {rank + 1}"
         unit = table.cluster.units[number]
         yield f"{unit.label} ({choice}): {_describe_unit(table, unit, now, instance)}"
+    yield from _why_failures(table, group)
+
+
+def _why_failures(table: Table, group: Group) -> Iterator[str]:
+    units = (table.cluster.units[number] for number in group.units if number in table.failures)
+    counts = [f"{table.failures[one.number]} on {one.label}" for one in units if one.nodeid in table.present]
+    if counts:
+        threshold, timeout = group.migration_threshold, group.failure_timeout
+        moves = f"It moves at {threshold} if a node is below that" if threshold else "They do not move it"
+        ends = f"expires {timeout:g} s after the last failure" if timeout else "stays until it is cleared"
+        yield f"Failures: {', '.join(counts)}. {moves}. A count {ends}."
 
 
 def _why_held_back(table: Table, instance: Instance) -> Iterator[str]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-from aisexec.config.types.cluster import Component, Recovery, Unit
+from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_block
 from aisexec.services.base.programs import Command, Programs, StopPlan
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -97,6 +97,11 @@ class UnitEnvironment:
     """The request number under which the guard reports that a component has exited, by component name."""
     stop_plans: dict[str, StopPlan] = field(default_factory=dict)
     """The plan that the guard has got for each running component, by component name."""
+
+    @property
+    def is_service_block(self) -> bool:
+        """True if the unit belongs to a `service` block, and False for the OpenAIS formats."""
+        return is_service_block(self.host.table.cluster.groups[self.unit.group], self.unit)
 
     def plan_stop(self, plan: StopPlan) -> None:
         """Send the guard a component's stop plan, unless the guard has the same one."""

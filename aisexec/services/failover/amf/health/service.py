@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.health.targets import (
 from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.table.failures import is_exhausted
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
@@ -130,7 +131,11 @@ class _Service:
         ready = {number for number, one in self.assignments.items() if one.role is STANDBY and one.done}
         standby = (unit for unit in spares if unit.number in ready and not problems[unit.number])
         places = self._nodes(filter(self._is_reported_running, self.active)), self._nodes(standby)
-        return ServiceHealth(name, state, reason, "", False, since, *places, in_transition, advice=advice)
+        counts = self.table.failures
+        failures = {unit.label: counts[unit.number] for unit in self.present if unit.number in counts}
+        return ServiceHealth(
+            name, state, reason, "", False, since, *places, in_transition, advice=advice, failures=failures
+        )
 
     def _is_reported_running(self, unit: Unit) -> bool:
         trouble = self.table.troubles.get(unit.number)
@@ -471,6 +476,9 @@ class _Service:
                 )
             if trouble := table.troubles.get(unit.number):
                 return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
+        for unit in (one for one in self.present if is_exhausted(table, one.number)):
+            reason = f"It has reached its migration_threshold on {unit.label}, which is now its last choice."
+            return Verdict(Health.DEGRADED, reason, clear_unit(table, unit))
         if pending := [one for one in self.present if not self._is_settled(one)]:
             reason = f"Its role on {self._where(pending)} is changing."
             return Verdict(Health.DEGRADED, reason, self.why, in_transition=True)

@@ -251,6 +251,12 @@ class LocalUnits:
             if unit in self.runners:
                 self.runners[unit].restart()
 
+    def clear_failures(self, units: Iterable[int]) -> None:
+        """Reset the failure counts of those of the given units that are on this node."""
+        for unit in units:
+            if unit in self.runners:
+                self.runners[unit].unit.escalation.failures.clear()
+
     def give_up(self) -> None:
         """Stop restarting failed components in place, because the lease has ended."""
         for unit in self.neighbours.units.values():

@@ -1,6 +1,14 @@
-"""Escalation of failures: restart the component, then restart its unit, then fail over to another unit."""
+"""Chooses between a restart and a failover after a failure.
+
+A `service` block counts its failures on each node, and moves at its `migration_threshold`. The OpenAIS
+formats escalate as the SA Forum specifies: restart the component, then restart its unit, then fail over.
+While a member runs release 1.5.0, `service` blocks do that too.
+"""
 
 from __future__ import annotations
+
+from math import inf
+from typing import Final
 
 from aisexec.config.types.cluster import Allowance, Group, Recovery
 from aisexec.services.failover.amf.drivers.environment import Fault
@@ -9,6 +17,14 @@ from aisexec.services.failover.amf.names import short_name
 
 RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 600.0
 """The shortest and longest back-off in seconds before retrying a unit that has failed too often."""
+
+SETTLING_TIME: Final = 10.0
+"""A step that fails within these seconds of its start has not really started.
+
+Different steps that fail within this time of each other are taken to have one cause.
+"""
+
+RESTARTS: Final = (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART)
 
 
 class Budget:
@@ -63,6 +79,33 @@ class RestartLoop:
         return max(0.0, self._ends_at - now)
 
 
+class FailureCount:
+    """The failures of one service on this node. As in Pacemaker, they all expire together with the latest."""
+
+    def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        """Forget all failures."""
+        self._count, self._failed_at = 0, -inf
+        self._steps: set[str] = set()
+        """The steps that the latest failure has affected."""
+
+    def add(self, step: str, group: Group, now: float) -> None:
+        """Count the failure of a step, unless it is part of the latest failure."""
+        if step in self._steps or now >= self._failed_at + SETTLING_TIME or not self.value(group, now):
+            self._count, self._failed_at, self._steps = self.value(group, now) + 1, now, set()
+        self._steps.add(step)
+
+    def value(self, group: Group, now: float) -> int:
+        """Return the number of failures that have not expired."""
+        return self._count if now < self.expires_at(group) else 0
+
+    def expires_at(self, group: Group) -> float:
+        """Return the time at which the count returns to zero, unless there is another failure."""
+        return self._failed_at + group.failure_timeout if group.failure_timeout else inf
+
+
 class Escalation:
     """Counts the failures of one unit against its group's limits."""
 
@@ -74,6 +117,9 @@ class Escalation:
         self._retry_delays = Backoff(RETRY_DELAY_MIN, RETRY_DELAY_MIN, RETRY_DELAY_MAX, group.repairs.period)
         self._group = group
         self.loop = RestartLoop()
+        self.failures = FailureCount()
+        self.started_at: dict[str, float] = {}
+        """The time at which this daemon last finished starting each component, by name."""
 
     def allows_auto_repair(self, now: float) -> bool:
         """Count a unit failure, and return True if the unit remains eligible for assignments."""
@@ -87,13 +133,16 @@ class Escalation:
         """Return the seconds until a unit that has used up its automatic repairs is tried again."""
         return self._retry_delays.next(now)
 
-    def choose(self, fault: Fault, now: float) -> Recovery:
-        """Return the recovery for a fault. APPLICATION_RESTART stands for a restart of the whole unit."""
+    def choose(self, fault: Fault, now: float, *, by_windows: bool) -> Recovery:
+        """Return the recovery for a fault. APPLICATION_RESTART stands for a restart of the whole unit.
+
+        With `by_windows`, the group's limits on restarts can escalate the recovery.
+        """
         self.loop.count(f"{short_name(fault.component.name)} {fault.reason}", now)
         wanted = fault.recovery
         if wanted is Recovery.NO_RECOMMENDATION:
             wanted = fault.component.recovery
-        if wanted not in (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART):
+        if wanted not in RESTARTS or not by_windows:
             return wanted
         may_restart_alone = wanted is Recovery.COMPONENT_RESTART and fault.component.restarts
         if may_restart_alone and self._component_restarts.take(now):
@@ -102,3 +151,7 @@ class Escalation:
             self._component_restarts = Budget(self._group.component_restarts)
             return Recovery.APPLICATION_RESTART
         return Recovery.COMPONENT_FAILOVER
+
+    def has_just_started(self, component: str, now: float) -> bool:
+        """Return True if a component was started less than SETTLING_TIME ago."""
+        return now < self.started_at.get(component, -inf) + SETTLING_TIME

@@ -19,6 +19,7 @@ from aisexec.services.failover.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.failover.amf.messages import (
     ComponentPresence,
     ErrorCleared,
+    FailuresCounted,
     TroubleReport,
     UnitFailed,
     UnitPresence,
@@ -76,6 +77,7 @@ class UnitRunner:
             self._resume(None)
         elif starting and unit.mode is Mode.RUN:
             self._reporter.confirm_assignments(only_stops=True)
+        self._reporter.report_failures()
         self._reporter.report_trouble()
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
@@ -276,6 +278,9 @@ class UnitRunner:
             self._reporter.on_registration_delivered(report.serial)
         elif isinstance(report, TroubleReport):
             self._reporter.on_trouble_delivered()
+        elif isinstance(report, FailuresCounted):
+            self._reporter.on_failures_delivered(report.failures)
+            self._reporter.report_failures()
         elif isinstance(report, UnitFailed):
             unit.failure = ""
             if not (unit.auto_repair or self._is_barred):
@@ -325,7 +330,7 @@ class UnitRunner:
     def reconfigure(self, config: Unit) -> None:
         """Switch to the unit's configuration in a reloaded amf.conf."""
         old, self._env.unit = self._env.unit, config
-        if old.group != config.group or old.components != config.components:
+        if old.components != config.components:
             self.unit.escalation = Escalation(self.unit.group)
         self.unit.csis.renumber()
         self.unit.plan_stops()

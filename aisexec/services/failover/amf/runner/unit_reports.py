@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
 from aisexec.config.types.cluster import Component
@@ -11,6 +12,7 @@ from aisexec.services.failover.amf.limits import TEXT_MAX, TROUBLE_DELAY
 from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
+    FailuresCounted,
     StepPending,
     UnitFailed,
     UnitPresence,
@@ -32,6 +34,9 @@ class UnitReporter:
         self._env = unit.env
         self._trouble_delay: Alarm | None = None
         self._loop_end: Alarm | None = None
+        self._failures_expiry: Alarm | None = None
+        self._failures: int | None = None
+        """The failure count in the latest report, while that is in flight."""
         self._is_trouble_in_flight = self._has_trouble_lasted = False
         self._last_serial = 0
         self._registrations: dict[str, int] = {}
@@ -56,13 +61,14 @@ class UnitReporter:
         """
         unit, host = self._unit, self._env.host
         self._confirmed.clear()
-        self._presence = None
+        self._presence = self._failures = None
         registered_on = host.table.units[unit.config.number].registered_on
         undelivered, self._registrations = self._registrations, {}
         for index, component in enumerate(unit.components):
             running, known = component.name in unit.running, registered_on.get(index) == host.context.nodeid
             if not unit.controls(component) and (running is not known or component.name in undelivered):
                 self.send_registration(component, registered=running)
+        self.report_failures()
         if unit.failure:
             self.send_failure()
         self.on_trouble_delivered()
@@ -76,6 +82,24 @@ class UnitReporter:
         """Note that the table now shows the presence state that was sent."""
         if presence == self._presence:
             self._presence = None
+
+    def report_failures(self) -> None:
+        """Report the unit's failure count if the table has another, and again when the count expires."""
+        unit, host = self._unit, self._env.host
+        failures, known = unit.failures, self._failures
+        if failures != (host.table.failures.get(unit.config.number, 0) if known is None else known):
+            self._failures = failures
+            host.send(FailuresCounted(unit.config.number, failures))
+            if self._failures_expiry is not None:  # a reload may have shortened `failure_timeout`
+                self._failures_expiry.cancel()
+        left = unit.escalation.failures.expires_at(unit.group) - host.context.now if failures else inf
+        if left < inf and (self._failures_expiry is None or not self._failures_expiry.pending):
+            self._failures_expiry = host.context.call_later(left + TROUBLE_DELAY, self.report_failures)
+
+    def on_failures_delivered(self, failures: int) -> None:
+        """Note that the table has seen the failure count that was sent."""
+        if failures == self._failures:
+            self._failures = None
 
     def report_trouble(self) -> None:
         """Send a `TroubleReport` if the unit's current problem differs from the one in the table.

@@ -219,6 +219,17 @@ class LocalUnit:
         return self.env.host.table.is_in_maintenance(self.config.nodeid)
 
     @property
+    def counts_failures(self) -> bool:
+        """True if the failure count decides when the unit fails over, and not the restart windows."""
+        return self.env.is_service_block and not self.env.host.table.has_previous_release
+
+    @property
+    def failures(self) -> int:
+        """The unit's failure count."""
+        count = self.escalation.failures.value(self.group, self.env.host.context.now)
+        return count if count and self.counts_failures else 0
+
+    @property
     def mode(self) -> Mode:
         """What this unit is allowed to do now. This is the node's mode, with two exceptions.
 

@@ -12,8 +12,10 @@ from aisexec.services.failover.amf.drivers.environment import Fault, Mode
 from aisexec.services.failover.amf.drivers.mount import frees_busy_mounts
 from aisexec.services.failover.amf.limits import STOP_RETRY_INTERVAL
 from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.recovery import RESTARTS, RETRY_DELAY_MIN
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
+from aisexec.services.failover.amf.table.failures import has_better_node
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import AmfNotice, Presence
 
@@ -106,6 +108,7 @@ class UnitSteps:
             unit.takes_over_stray = False
             unit.enter(Activity.IDLE)
         if not problem:
+            unit.escalation.started_at[name] = self._now
             self._keep_across_restart(component)
             unit.checks.start(component)
             return
@@ -113,6 +116,7 @@ class UnitSteps:
         unit.start_delay = unit.escalation.next_start_delay(self._now)
         if not unit.should_run(component):
             return
+        self._count_failure(component)
         if failures >= component.attempts + component.late_attempts:
             yield from self._fail(f"{short_name(name)} failed to start: {problem}")
             return
@@ -219,8 +223,17 @@ class UnitSteps:
             unit.checks.start(component)
             return
         reason = f"{short_name(component.name)} {fault.reason}"
-        recovery = unit.escalation.choose(fault, self._now)
-        if recovery not in (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART):
+        recovery = unit.escalation.choose(fault, self._now, by_windows=not unit.counts_failures)
+        self._count_failure(component)
+        is_exhausted = 0 < unit.group.migration_threshold <= unit.failures
+        if is_exhausted and recovery in RESTARTS and unit.mode is Mode.RUN:  # only a term can move it
+            if has_better_node(self._env.host.table, unit.config):
+                yield from self._fail(f"{reason}; failure {unit.failures} on this node", moves=True)
+                return
+            # With no better node, restarts go on. Those that bring no useful time of service must back off.
+            if unit.escalation.has_just_started(component.name, self._now):
+                recovery = Recovery.COMPONENT_FAILOVER
+        if recovery not in RESTARTS:
             yield from self._fail(reason, node_failed=recovery in _NODE_RECOVERIES)
             return
         unit.start_delay = unit.escalation.next_start_delay(self._now)
@@ -231,6 +244,11 @@ class UnitSteps:
             self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting the whole service")
             yield from self.stop_all()
 
+    def _count_failure(self, component: Component) -> None:
+        if self._unit.counts_failures:
+            self._unit.escalation.failures.add(component.name, self._unit.group, self._now)
+            self._reporter.report_failures()
+
     def drop_external(self, component: Component) -> None:
         """Forget an externally started component that is no longer registered, and report that."""
         self._unit.csis.forget(component.name)
@@ -238,8 +256,12 @@ class UnitSteps:
         self._env.faults.pop(component.name, None)
         self._reporter.send_registration(component, registered=False)
 
-    def _fail(self, reason: str, *, node_failed: bool = False) -> Steps:
-        """Stop the whole unit, then report its failure so that another unit takes over."""
+    def _fail(self, reason: str, *, node_failed: bool = False, moves: bool = False) -> Steps:
+        """Stop the whole unit, then report its failure so that another unit takes over.
+
+        `moves` says that a better node is ready. The unit is then barred just long enough for the scheduler
+        to choose that node, also for the services that this one runs `with`.
+        """
         unit = self._unit
         unit.stopping_for = reason
         try:
@@ -247,8 +269,10 @@ class UnitSteps:
         finally:
             unit.stopping_for = ""
         unit.give_up()
-        unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
-        if not unit.auto_repair:
+        unit.auto_repair = not moves and unit.escalation.allows_auto_repair(self._now)
+        if moves:
+            unit.retry_delay = RETRY_DELAY_MIN
+        elif not unit.auto_repair:
             unit.retry_delay = unit.escalation.next_retry_delay(self._now)
             reason = f"{reason}; retrying after {unit.retry_delay:g} s"
         if not unit.assignments:

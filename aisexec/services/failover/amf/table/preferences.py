@@ -21,6 +21,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness
 from aisexec.services.failover.amf.table.placement import place
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Failback, Plan
@@ -91,7 +92,8 @@ def _family(table: Table, group: Group) -> list[Group]:
 def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> Decision:
     """Plan a group without changing the table. `units` are its usable units; `before` is its last plan."""
     instances = [table.cluster.instances[number] for number in wanted_instances(table, group)]
-    units, before, scores = by_fitness(table, group, Choice(units, before, table.scores(group)))
+    choice = Choice(units, before, table.scores(group))
+    units, before, scores = by_failures(table, by_fitness(table, group, choice))
     if not has_preferences(table, group):
         return Decision(place(group, instances, units, before, scores))
     roles = {unit: role for planned in before.values() for unit, role in planned.items()}
@@ -100,7 +102,8 @@ def decide(table: Table, group: Group, units: Sequence[int], before: Plan) -> De
     def rank(unit: int) -> tuple[int, ...]:
         followers, obstructs, displaces = merits[unit]
         is_spare = group.failback is None and roles.get(unit) is not STANDBY
-        return -len(followers), len(obstructs), len(displaces), table.units[unit].has_failed, is_spare
+        is_last, has_failed = is_exhausted(table, unit), table.units[unit].has_failed
+        return is_last, -len(followers), len(obstructs), len(displaces), has_failed, is_spare
 
     ranked = sorted(units, key=rank)
     sources = [unit for unit in reversed(units) if roles.get(unit) is ACTIVE] if instances else []
@@ -127,7 +130,7 @@ def wanted_instances(table: Table, group: Group) -> list[int]:
 
 
 def _may_receive(table: Table, unit: int) -> bool:
-    return _is_reachable(table, unit) and not table.units[unit].has_failed
+    return _is_reachable(table, unit) and not (table.units[unit].has_failed or is_exhausted(table, unit))
 
 
 def _is_reachable(table: Table, unit: int) -> bool:

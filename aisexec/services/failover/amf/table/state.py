@@ -110,6 +110,10 @@ class Table:
 
     Placement ignores these problems, and snapshots omit them.
     """
+    failures: dict[int, int] = field(default_factory=dict)
+    """The failure count of each unit that has one. Snapshots omit it, and the nodes report it again."""
+    has_previous_release: bool = False
+    """True if a member runs release 1.5.0, whose table ignores the messages of later releases."""
     dirty_groups: dict[int, None] = field(default_factory=dict)
     """The groups that need scheduling, as an ordered set."""
     dirty_units: set[int] = field(default_factory=set)
@@ -141,7 +145,7 @@ class Table:
         self.previous_active = {}
         self.handovers = {}
         self.attributes = Attributes()
-        self.fitness, self.rechecking, self.troubles = {}, set(), {}
+        self.fitness, self.rechecking, self.troubles, self.failures = {}, set(), {}, {}
         self.dirty_units = set(range(len(self.units)))
         self._related = related_groups(self.cluster)
         self.mark_all_groups()

@@ -11,6 +11,7 @@ from aisexec.services.failover.amf.messages import (
     ErrorCleared,
     ErrorReported,
     FailbackDue,
+    FailuresCounted,
     RunningUnit,
     StepPending,
     TroubleReport,
@@ -223,6 +224,11 @@ def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> No
             table.troubles.pop(unit, None)
             if reason:
                 table.troubles[unit] = Trouble(reason, report.has_failed, report.is_unknown, time)
+        case FailuresCounted(unit, failures) if not table.has_previous_release:
+            table.mark_group(table.cluster.units[unit].group)
+            table.failures.pop(unit, None)
+            if failures:
+                table.failures[unit] = failures
         case FailbackDue(unit) if table.units[unit].failback is Failback.WAITING:
             table.units[unit].failback = Failback.DUE
             table.mark_group(table.cluster.units[unit].group)

@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.messages import (
     ErrorCleared,
     ErrorReported,
     FailbackDue,
+    FailuresCounted,
     Fitness,
     FitnessReport,
     Go,
@@ -98,6 +99,8 @@ MESSAGES = [
      "08001700000000003b00000000000000 0700000000000000 10000000 03000000 02000000 00000000 776879"),
     (TroubleReport(3, "why", has_failed=True),  # release 1.3.4 decodes this as `Continue`
      "08001700000000003b00000000000000 0100000000000000 28000000 03000000 00000000 00000000 776879"),
+    (FailuresCounted(3, 7),  # release 1.5.0 decodes this as `Continue`
+     "08001700000000003800000000000000 0700000000000000 3a000000 03000000 00000000 00000000"),
     (NodeIdle(8, "why"),
      "03001700000000003b00000000000000 0800000000000000 00000000 00000000 00000000 00000000 776879"),
     (NodeLeaving(8, "why"),

@@ -1,0 +1,64 @@
+"""The rules by which failure counts affect placement. Each node counts for itself, in runner/recovery.py.
+
+A unit is exhausted while its count is at or above the service's `migration_threshold`. Pacemaker bans such a
+node. Here it only becomes the last choice, so that a service with no better node keeps running.
+"""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.table.fitness import Choice, assess
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.state import Table
+
+
+def is_exhausted(table: Table, unit: int) -> bool:
+    """Return True if the failure count that a unit's node has reported has reached the threshold."""
+    threshold = table.cluster.groups[table.cluster.units[unit].group].migration_threshold
+    return 0 < threshold <= table.failures.get(unit, 0)
+
+
+def by_failures(table: Table, choice: Choice) -> Choice:
+    """Reorder the inputs of placement so that exhausted units come last. Active units and replicas stay."""
+    units, before, scores = choice
+    exhausted = {unit for unit in units if is_exhausted(table, unit)} if table.failures else set()
+    if exhausted and scores is None:
+        before = {
+            instance: {unit: role for unit, role in roles.items() if role is ACTIVE or unit not in exhausted}
+            for instance, roles in before.items()
+        }
+    return Choice(sorted(units, key=exhausted.__contains__), before, scores)
+
+
+def has_better_node(table: Table, unit: Unit) -> bool:
+    """Return True if a unit that is not exhausted would get this unit's work, should this unit give it up."""
+    group = table.cluster.groups[unit.group]
+    roles = {n: one.role for instance in group.instances for n, one in table.assignments[instance].items()}
+    scores = table.scores(group)
+    if roles.get(unit.number) is not ACTIVE:  # a standby replica needs a node that has none
+        others = [one for one in group.units if one not in roles]
+    elif scores is None:
+        others = [one for one in group.units if roles.get(one) is not ACTIVE]
+    else:  # the agent's scores choose the successor of a primary
+        others = sorted(scores, key=lambda one: -scores[one])[:1]
+    fitness = assess(table, unit).rank
+    spares = (table.cluster.units[one] for one in others if one != unit.number)
+    return any(_could_take_over(table, one) and assess(table, one).rank <= fitness for one in spares)
+
+
+def _could_take_over(table: Table, unit: Unit) -> bool:
+    """Return True if a unit is usable and not exhausted, and the services that it runs `with` can join it."""
+    if any(table.own_obstacles(unit)) or any(table.separations(unit)):
+        return False
+    if is_exhausted(table, unit.number) or table.is_in_maintenance(unit.nodeid):
+        return False
+    for leader in (table.cluster.groups[number] for number in table.cluster.groups[unit.group].beside):
+        if table.occupies(leader, unit.nodeid):
+            continue
+        # These are the conditions under which preferences.py moves a leader for its follower.
+        own = table.ties.units.get((leader.number, unit.nodeid))
+        if own is None or not table.all_have_ledger or unit.group not in table.ties.followers[leader.number]:
+            return False
+        if any(table.units[one.number].has_failed for one in (unit, own)) or not _could_take_over(table, own):
+            return False
+    return True
