@@ -14,6 +14,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Never
 
+from aisexec_ipc.history import Event, EventKind, read_events
 from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
     AMF_LIST_REQUEST,
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
 __all__ = [
     "Admin",
     "Entity",
+    "Event",
+    "EventKind",
     "HaState",
     "Handle",
     "Operation",
@@ -105,6 +108,19 @@ class Handle(ServiceHandle[Never]):
     def history(self, entity: str = "") -> list[Row]:
         """Return the recent changes of one entity or of all, newest first.  Raises NotExistError."""
         return self._rows("history", lambda skip: self._list_request(AmfRequest.HISTORY, skip, entity))
+
+    def full_history(self, entity: str = "") -> list[Event]:
+        """Return the history of one entity or of all, oldest first.
+
+        Unlike `history`, this includes the actions of steps, operators' commands and the events of nodes.
+        Raises NotExistError, or InvalidParamError if the daemon is too old for this call.
+        """
+
+        def page(skip: int) -> bytes:
+            answer = self._request("full_history", self._list_request(AmfRequest.EVENTS, skip, entity))
+            return answer[AMF_TEXT_RESPONSE.size :]
+
+        return read_events(page)
 
     def what_if(self, nodes: Sequence[int]) -> list[Row]:
         """Predict which nodes take over which services, and how soon, if the given node ids fail together."""

@@ -22,7 +22,10 @@ CHANGES_OF_MAP: Final = (CmapRequest.SET, CmapRequest.DELETE, CmapRequest.ADJUST
 
 LOOK: Final[Mapping[str, frozenset[int] | None]] = {
     "amf": frozenset(
-        {AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.WHY, AmfRequest.WHAT_IF, AmfRequest.HEALTH}
+        {
+            AmfRequest.LIST, AmfRequest.HISTORY, AmfRequest.EVENTS, AmfRequest.WHY, AmfRequest.WHAT_IF,
+            AmfRequest.HEALTH,
+        }
     ),
     "cfg": frozenset(
         {

@@ -28,11 +28,13 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.failover.alerts.engine import Alerts
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.fencing.engine import FenceMonitor
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 
 SERVICES: tuple[type[Service], ...] = (
     Cmap,
     Definitions,
+    History,
     Reload,
     Cfg,
     Cpg,

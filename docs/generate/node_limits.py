@@ -20,6 +20,7 @@ from aisexec.services.failover.alerts import limits as alerts
 from aisexec.services.failover.amf import limits as amf
 from aisexec.services.failover.amf.table import admin_state
 from aisexec.services.fencing import messages as fencing
+from aisexec.services.history import limits as events
 from aisexec.services.ledger import changes
 from aisexec.totem import limits as totem
 from aisexec.turn import slow_readers
@@ -158,8 +159,10 @@ FAILOVER: Final = (
         "The node does not restore that state when it starts.",
     ),
     Limit(
-        "History of failovers and fencing",
-        f"{amf.HISTORY_MAX} events and {fencing.FENCE_HISTORY_MAX} fence actions",
+        "History",
+        f"{count(events.HISTORY_MAX)} events and {fencing.FENCE_HISTORY_MAX} fence actions;"
+        f" {events.HISTORY_SERIES_MAX} events of one kind for a service on a node;"
+        f" {events.HISTORY_TEXT_MAX} characters of output",
         "The oldest entry is dropped.",
     ),
     Limit(

@@ -62,6 +62,8 @@ class AmfRequest(IntEnum):
     ATTRIBUTE = 25
     HEALTH = 26
     """Release 1.3.4 answers this with INVALID_PARAM."""
+    EVENTS = 27
+    """Release 1.5.0 answers this with INVALID_PARAM."""
 
 
 class AmfNotice(IntEnum):
@@ -438,10 +440,12 @@ class AmfCsiNotice(NamedTuple):
 
 
 class AmfListRequest(NamedTuple):
-    """The LIST, HISTORY and HEALTH requests.  `skip` is the number of rows that the client already has.
+    """The LIST, HISTORY, EVENTS and HEALTH requests.  `skip` is the number of rows that the client has.
 
     LIST returns all entities; with `components` as the entity, it includes the components of healthy units.
     HISTORY returns the changes, newest first, of the named entity or of all.
+    EVENTS returns an AmfTextResponse with a JSON array of the next events, newest first (see
+    aisexec_ipc.history).  The array is empty after the last one.
     HEALTH returns an AmfTextResponse with a JSON object: `health` has the services after the first `skip`
     (see aisexec_ipc.health), and `left` more remain.  Pages belong together if their `version` is equal.
     """
@@ -576,6 +580,7 @@ CALLS = MappingProxyType(
         AmfRequest.LIST: Call(AMF_LIST_REQUEST),
         AmfRequest.HISTORY: Call(AMF_LIST_REQUEST),
         AmfRequest.HEALTH: Call(AMF_LIST_REQUEST),
+        AmfRequest.EVENTS: Call(AMF_LIST_REQUEST),
         AmfRequest.WHY: Call(AMF_ENTITY_REQUEST),
         AmfRequest.WHAT_IF: Call(AMF_WHAT_IF_REQUEST),
         AmfRequest.ADMIN: Call(AMF_ENTITY_REQUEST),

@@ -140,7 +140,7 @@ class TestFencing:
         pair.wait_for(lambda answer: answer.pid != first.pid)
         assert fence.off == ["node1"], "the fence is remembered, and not repeated"
 
-        file = survivor.state_dir / "amf_history"
+        file = survivor.state_dir / "history"
         wait_until(lambda: "restarting" in file.read_text(), TIMEOUT, "the history is stored")
         restart(signal.SIGKILL)
         wait_until(lambda: "aisctl node confirm-off node1" in status(), TIMEOUT, status)

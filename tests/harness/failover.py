@@ -14,6 +14,7 @@ from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.failover.amf.engine import Amf
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import read_pages
+from aisexec_ipc.history import read_events
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, GroupChange, HaState, Readiness
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -151,6 +152,16 @@ class Failover(Cluster):
             return self.ask(layout.pack(asked), at)[amf.AMF_TEXT_RESPONSE.size :]
 
         return read_pages(page)
+
+    def events(self, entity="", at="alpha"):
+        """Return the history as a client of this node reads it, oldest first."""
+        layout = amf.AMF_LIST_REQUEST
+
+        def page(skip):
+            asked = amf.AmfListRequest(AmfRequest.EVENTS, layout.size, skip, pack_name(entity.encode()))
+            return self.ask(layout.pack(asked), at)[amf.AMF_TEXT_RESPONSE.size :]
+
+        return read_events(page)
 
     def what_if(self, *names):
         layout = amf.AMF_WHAT_IF_REQUEST

@@ -353,8 +353,7 @@ def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they
         cluster.node("beta").leave()
     assert cluster.runs("app", "alpha", "gamma")
     cluster.pass_time(2)
-    log, table = EventLog(cluster), cluster.engine().table
-    known = len(table.history)
+    log, known = EventLog(cluster), len(cluster.events())
     if how == "standby":
         assert cluster.order(Operation.UNLOCK, "beta") == "OK"
     else:
@@ -362,8 +361,8 @@ def test_copies_on_a_returning_node_start_in_order_and_are_active_only_once_they
     assert cluster.runs("app", "alpha", "beta", "gamma")
     cluster.pass_time(0.5)
     assert steps_on_beta(log) == [f"+{step}" for step in CHAIN_STEPS]
-    active = [one.number for one in cluster.engine().table.history[known:] if one.text.startswith("active")]
-    assert [table.cluster.instances[number].label for number in active] == ["base", "files", "app"]
+    active = [one.service for one in cluster.events()[known:] if one.text.startswith("active")]
+    assert active == ["base", "files", "app"]
 
 
 def test_restart_of_a_copy_stops_indirect_dependents_first():

@@ -18,8 +18,8 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "aisexec_tools"
 BORDER = {
     f"aisexec_ipc.{name}"
     for name in (
-        "_event_batch", "errors", "health", "kv", "kv_codec", "layout", "layouts", "limits", "state_keys",
-        "steps", "votes",
+        "_event_batch", "errors", "health", "history", "kv", "kv_codec", "layout", "layouts", "limits",
+        "state_keys", "steps", "votes",
     )
 }
 """The IPC modules that both the daemon's services and their clients need."""

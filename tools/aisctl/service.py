@@ -26,7 +26,7 @@ from aisexec_tools.aisctl.entities import (
 from aisexec_tools.aisctl.output import CommandError
 from aisexec_tools.aisctl.status import Line, print_lines, service_lines
 from aisexec_tools.amf.admin_commands import places_of
-from aisexec_tools.amf.history import HISTORY_HEAD, history_table
+from aisexec_tools.amf.history import HISTORY_HEAD, event_json, history_table, read_history
 from aisexec_tools.amf.status import ABSENT_NOTE, role_of
 from aisexec_tools.common.health import read_health
 from libais.amf_admin import Admin, Entity, Handle, Operation, Presence, Row
@@ -124,17 +124,16 @@ def why(service: str) -> None:
 @optional_service
 @output.json_option
 def history(service: str | None) -> None:
-    """List the recent events of one service or of all, oldest first. The text folds repeated events."""
+    """List the recent events of one service or of all, oldest first.
+
+    The events are the changes of role, the actions of steps with their duration and last output, operators'
+    commands with their user, and the nodes that have left, joined or been fenced.
+    """
     with connect() as amf:
         names = [""] if service is None else [row.name for row in find_targets(amf.entities(), service)]
-        found = dict.fromkeys(event for name in names for event in amf.history(name))
-    events = sorted(found, key=lambda row: -row.since)
-    document = [
-        {"time": row.since / 1e9, "service": row.label, "node": row.of, "text": row.note}
-        for row in reversed(events)
-    ]
-    text = output.table(HISTORY_HEAD, history_table(events, time.time()))
-    output.result({"events": document}, text or "There are no events yet.")
+        events = read_history(amf, names)
+    text = output.table(HISTORY_HEAD, history_table(events))
+    output.result({"events": list(map(event_json, events))}, text or "There are no events yet.")
 
 
 def _chosen(rows: Sequence[Row], service: str | None, everything: bool) -> str | None:

@@ -27,7 +27,7 @@ from aisexec_tools.amf.admin_commands import (
     places_of,
     wait_for,
 )
-from aisexec_tools.amf.history import HISTORY_HEAD, history_table
+from aisexec_tools.amf.history import HISTORY_HEAD, history_table, read_history
 from aisexec_tools.amf.status import ago, as_json, as_text, exit_status, name_of_cluster, role_of
 from aisexec_tools.common.health import ClusterHealth, takeover_delay
 from aisexec_tools.common.running import advice
@@ -229,8 +229,8 @@ def what_if(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 
 
 def history(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """Print recent service events, oldest first, with repeats collapsed."""
-    print_table(HISTORY_HEAD, history_table(amf.history(parsed.entity or ""), time.time()))
+    """Print recent service events, oldest first."""
+    print_table(HISTORY_HEAD, history_table(read_history(amf, [parsed.entity or ""])))
     return OK
 
 

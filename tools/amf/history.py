@@ -1,28 +1,60 @@
-"""Format the history of services as a table."""
+"""Read the cluster's history, and format it as a table or as JSON."""
 
 from __future__ import annotations
 
+import pwd
 import time
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
-from aisexec_tools.common.repeated import collapse_repeats
-from libais.amf_admin import Row
+from libais.amf_admin import Entity, Event, EventKind, Handle
+from libais.errors import InvalidParamError
 
 HISTORY_HEAD: Final = ("TIME", "SERVICE", "NODE", "WHAT")
 
+_KINDS: Final = {Entity.NODE: EventKind.NODE}
 
-def history_table(events: Sequence[Row], now: float) -> list[tuple[str, str, str, str]]:
-    """Return the rows for the daemon's events, oldest first, with repeats collapsed."""
-    collapsed = collapse_repeats(
-        reversed(events), lambda row: f"{row.label} {row.of} {row.note}", lambda row: row.since / 1e9
+
+def read_history(amf: Handle, entities: Sequence[str]) -> list[Event]:
+    """Return the events that concern any of the entities, oldest first. The name "" stands for all."""
+    try:
+        found = [event for name in entities for event in amf.full_history(name)]
+    except InvalidParamError:  # the package has been upgraded, but the daemon of release 1.5.0 still runs
+        found = [
+            Event(row.since / 1e9, _KINDS.get(row.entity, EventKind.STATE), row.label, row.of, row.note)
+            for name in entities
+            for row in reversed(amf.history(name))
+        ]
+    return sorted(dict.fromkeys(found), key=lambda event: event.time)
+
+
+def history_table(events: Iterable[Event]) -> list[tuple[str, ...]]:
+    """Return a row for each event. What a terminal would interpret is escaped."""
+    rows = (
+        (time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(one.time)), one.service, one.node, _text(one))
+        for one in events
     )
-    return [
-        (
-            time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(row.since / 1e9)),
-            row.label,
-            row.of,
-            row.note + times.words(now),
-        )
-        for row, times in collapsed
-    ]
+    return [tuple(map(_escaped, row)) for row in rows]
+
+
+def event_json(event: Event) -> dict[str, Any]:
+    """Return an event as plain JSON values."""
+    return event._asdict() | {"kind": event.kind.value, "text": _text(event), "user": _user(event.uid)}
+
+
+def _text(event: Event) -> str:
+    return event.text if event.uid is None else f"{event.text}, by {_user(event.uid)}"
+
+
+def _user(uid: int | None) -> str:
+    """Return a user's name on this machine. The uid is added, because the name may differ on other nodes."""
+    if not uid:
+        return "" if uid is None else "root"
+    try:
+        return f"{pwd.getpwuid(uid).pw_name} (uid {uid})"
+    except (KeyError, OverflowError):
+        return f"uid {uid}"
+
+
+def _escaped(text: str) -> str:
+    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)

@@ -60,6 +60,7 @@ from aisexec.services.configuration.distribution.messages import (
     Want,
 )
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
+from aisexec.services.history.engine import History
 from aisexec.totem.types import LOG_NOTICE, Configuration
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
@@ -87,8 +88,9 @@ class Distribution(Service):
     subsystem: ClassVar[str] = "CFG"
     socket: ClassVar[str | None] = SOCKET
 
-    def __init__(self, context: Context, definitions: Definitions) -> None:
+    def __init__(self, context: Context, definitions: Definitions, history: History) -> None:
         super().__init__(context)
+        self._history = history
         self._definitions = definitions
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
@@ -104,7 +106,7 @@ class Distribution(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, cast("Definitions", others[Definitions.id]))
+        return cls(context, cast("Definitions", others[Definitions.id]), cast("History", others[History.id]))
 
     def start(self) -> None:
         self.catalogue.restore()
@@ -274,6 +276,8 @@ class Distribution(Service):
         previous, files = dict(message.previous), proposal.message.files
         names, by = " and ".join(file.name for file in files), node_names(self.context, [sender])[0]
         self.context.log(LOG_NOTICE, f"Applying a new {names}, as root on {by} has requested")
+        if sender == self.context.nodeid:
+            self._history.add_command(0, f"config apply {names}")  # only root may
         for name, text in files:
             if previous.get(name) == text and name in self.catalogue.revisions:
                 previous[name] = self.catalogue.revisions[name].previous  # applying twice keeps the rollback

@@ -22,6 +22,8 @@ from aisexec.services.base.service import Client, Context, Message, Request, Ser
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.cfg.links import node_status, ring_status
 from aisexec.services.corosync.cfg.shutdown_vote import ShutdownVote
+from aisexec.services.history.engine import History
+from aisexec.services.history.node_events import node_name
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
@@ -65,8 +67,9 @@ class Cfg(Service):
     subsystem: ClassVar[str] = "CFG"
     socket: ClassVar[str | None] = "cfg"
 
-    def __init__(self, context: Context, reload: Reload) -> None:
+    def __init__(self, context: Context, reload: Reload, history: History) -> None:
         super().__init__(context)
+        self._history = history
         self._reload = reload
         self._vote = ShutdownVote(context, self._announce_shutdown)
         self._log_limit = RateLimit(LOG_INTERVAL)
@@ -75,7 +78,7 @@ class Cfg(Service):
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         """Create the service with the Reload service, to which it delegates reloads."""
-        return cls(context, cast("Reload", others[Reload.id]))
+        return cls(context, cast("Reload", others[Reload.id]), cast("History", others[History.id]))
 
     def requests(self) -> Mapping[int, Request]:
         handlers: dict[CfgRequest, Callable[[Client, bytes], None]] = {
@@ -107,6 +110,11 @@ class Cfg(Service):
     def on_disconnected(self, client: Client) -> None:
         """Remove the client from the shutdown vote, where it then counts as agreeing."""
         self._vote.forget(client.id)
+
+    def _record(self, client: Client, text: str) -> None:
+        """Record a command in the history, if there are services whose pauses it could explain."""
+        if self.context.options.amf.units:
+            self._history.add_command(client.uid, text)
 
     def _respond(self, client: Client, response: CfgResponse, error: CsError = CsError.OK) -> None:
         self.context.respond(client.id, pack_response(response, error))
@@ -168,6 +176,7 @@ class Cfg(Service):
             return
         reason = Name(min(asked.reason.length, len(asked.reason.value)), asked.reason.value)
         command = CfgKillNode(self.header(KILL_NODE, CFG_KILL_NODE.size), asked.nodeid, reason)
+        self._record(client, f"kill the daemon on {node_name(self.context, asked.nodeid)}")
         self._send(CFG_KILL_NODE.pack(command))
         self._respond(client, CfgResponse.KILL_NODE)
 
@@ -192,6 +201,8 @@ class Cfg(Service):
 
     def _try_shutdown(self, client: Client, request: bytes) -> None:
         def answer(error: CsError) -> None:
+            if error == CsError.OK:
+                self._record(client, "shut the daemon down")
             self._respond(client, CfgResponse.TRY_SHUTDOWN, error)
 
         self._vote.request(client.id, TRY_SHUTDOWN_REQUEST.unpack(request).flags, answer)
@@ -212,7 +223,12 @@ class Cfg(Service):
     # ------------------------------------------------------------- configuration and log
 
     def _reload_config(self, client: Client, request: bytes) -> None:
-        self._reload.request(lambda error: self._respond(client, CfgResponse.RELOAD_CONFIG, error))
+        def answer(error: CsError) -> None:
+            if error == CsError.OK:
+                self._record(client, "reload the configuration")
+            self._respond(client, CfgResponse.RELOAD_CONFIG, error)
+
+        self._reload.request(answer)
 
     def _on_reload(self, nodeid: int, message: bytes) -> None:
         self._reload.ordered(nodeid, CFG_RELOAD_CONFIG.unpack(message).source.conn)

@@ -27,9 +27,9 @@ from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.records import ACTIVE
 from aisexec.services.failover.amf.table.state import has_single_active
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.health import Health, ServiceHealth
-from aisexec_ipc.layouts.amf import Entity
 from aisexec_ipc.steps import look
 
 QUORUM: Final = "quorum"
@@ -272,7 +272,8 @@ class Observer:
                 yield self._silent(subject, state)  # a copy has started or stopped, or a node was renamed
                 return
             source, target = ", ".join(sorted(old - new)), ", ".join(sorted(new - old))
-            text = f"{health.name} has moved from {source} to {target}. {_last_start(view, instance)}"
+            text = f"{health.name} has moved from {source} to {target}. "
+            text += _last_start(self._amf.history, instance)
             nodeid = _nodeid(view, min(new - old))
             yield self._event(subject, state, EventKind.SERVICE_MOVED, text, health.name, nodeid)
 
@@ -333,9 +334,9 @@ def _nodeid(view: View, name: str) -> int:
     return next((nodeid for nodeid, one in view.names.items() if one == name), 0)
 
 
-def _last_start(view: View, instance: Instance) -> str:
+def _last_start(history: History, instance: Instance) -> str:
     """Return the history's line about a service's last start, which names the cause of a move."""
-    for event in reversed(view.table.history):
-        if (event.entity, event.number, event.role) == (Entity.INSTANCE, instance.number, ACTIVE):
-            return f"It is {event.text}."
+    for entry in reversed(history.store.entries):
+        if (entry.subject, entry.role) == (instance.name, ACTIVE):
+            return f"It is {entry.text}."
     return ""

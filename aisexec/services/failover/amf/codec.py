@@ -67,7 +67,6 @@ from aisexec.services.failover.amf.table.attributes import Attribute, AttributeK
 from aisexec.services.failover.amf.table.records import (
     Assignment,
     Failback,
-    HistoryEvent,
     NodeState,
     Phase,
     UnitState,
@@ -453,9 +452,6 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
     for instance, nodes in table.orphans.items():
         for nodeid in sorted(nodes):
             yield entry(kind.ORPHAN, nodeid, instance)
-    for event in table.history:
-        entity, role = event.entity, event.role
-        yield entry(kind.EVENT, event.unit, event.number, entity, role, since=event.time, text=event.text)
     for instance, text in table.handovers.items():
         yield entry(kind.HANDOVER, instance=instance, text=text)
     for key, (value, time) in table.attributes.items():
@@ -470,7 +466,6 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
     Raise ValueError or LookupError if the snapshot cannot belong to the table's configuration.
     """
     table.reset()
-    table.history.clear()
     floor: int | None = None
     recent: dict[Setting, int] = {}
     for kind, unit, instance, detail, flags, number, since, text in entries:
@@ -504,9 +499,6 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 table.maintenance.add(unit)
             case EntryKind.ORPHAN:
                 table.orphans.setdefault(instance, set()).add(unit)
-            case EntryKind.EVENT:
-                event = HistoryEvent(since, Entity(detail), instance, unit, text, HaState(flags))
-                table.history.append(event)
             case EntryKind.HANDOVER:
                 table.handovers[instance] = text
             case EntryKind.ATTRIBUTE:

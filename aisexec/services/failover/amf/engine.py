@@ -35,7 +35,6 @@ from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.replica_keeper import ReplicaKeeper
 from aisexec.services.failover.amf.cluster.self_fencing import SelfFencing
 from aisexec.services.failover.amf.cluster.status import NodeStatus
-from aisexec.services.failover.amf.cluster.stored_history import StoredHistory
 from aisexec.services.failover.amf.cluster.supervisor import RESTARTED, Supervisor
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
@@ -90,6 +89,7 @@ from aisexec.services.failover.amf.table.reload import migrate
 from aisexec.services.failover.amf.table.scheduler import schedule
 from aisexec.services.failover.amf.table.stamps import Stamps
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.services.ledger.engine import Ledger
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
@@ -112,8 +112,8 @@ class Amf(Service):
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
         ledger, watchdog = cast("Ledger", others[Ledger.id]), cast("Wd", others[Wd.id])
         quorum, durable = cast("Quorum", others[Quorum.id]), cast("Durable | None", others.get(Durable.id))
-        disks = cast("DiskMonitor", others[DiskMonitor.id])
-        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable, disks)
+        disks, history = cast("DiskMonitor", others[DiskMonitor.id]), cast("History", others[History.id])
+        return cls(context, cast("Evt", others[Evt.id]), ledger, watchdog, quorum, durable, disks, history)
 
     def __init__(
         self,
@@ -124,6 +124,7 @@ class Amf(Service):
         quorum: Quorum,
         durable: Durable | None,
         disks: DiskMonitor,
+        history: History,
     ) -> None:
         super().__init__(context)
         send = self._send
@@ -137,7 +138,7 @@ class Amf(Service):
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
         self.local = local = LocalUnits(
-            context, status.table, send, self.settle, lambda: status.is_guard_ready
+            context, status.table, send, self.settle, lambda: status.is_guard_ready, history
         )
         self._fitness = NodeFitness(
             local.host, local.neighbours, lambda: status.synchronised and status.participates
@@ -169,10 +170,10 @@ class Amf(Service):
         self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards, disks)
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
-        self.commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing)
-        self._notifications = Notifications(context, publisher)
+        self.commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing, history)
+        self._notifications = Notifications(context, publisher, history)
         self._outages = Outages(context)
-        self._history = StoredHistory(context, status)
+        self.history = history
         self._failback = FailbackTimers(context, status, send)
         self._clients: dict[int, Client] = {}
         self.on_units_changed: Callable[[Set[int] | None], None] = lambda units: None
@@ -263,7 +264,6 @@ class Amf(Service):
         self.commands.pending.on_disconnected(client.id)
 
     def start(self) -> None:
-        self._history.load()
         self._supervisor.on_start()
         self._inputs = 0
         self.settle()
@@ -293,7 +293,6 @@ class Amf(Service):
         self._supervisor.after_guard_event()
 
     def on_leaving(self) -> bool:
-        self._history.on_leaving()
         with self._handling():
             return self._supervisor.leave()
 
@@ -371,8 +370,7 @@ class Amf(Service):
         self._maintenance.persist_if_changed()
         self._failback.update()
         self._outages.update(table)
-        self._history.update()
-        self._notifications.flush(table, publish=is_coordinator)
+        self._notifications.flush(table, time, publish=is_coordinator)
         self.on_units_changed(changed)
 
     def _on_report_across_mismatch(self, sender: int, message: AmfMessage) -> None:

@@ -19,8 +19,11 @@ QUIET_TIME: Final = 60.0
 The loop is over when the unit has not failed for the same time.
 """
 
-HISTORY_MAX: Final = 200
-"""The number of events that the table's history keeps."""
+STATE_ROWS_MAX: Final = 200
+"""The most changes of state that one HISTORY request lists. Monitors repeat that request every second."""
+
+SLOW_ACTION_TIME: Final = 1.0
+"""Seconds after which the status shows a running action, and the history records even a routine one."""
 
 TEXT_MAX: Final = 200
 """The maximum size in bytes of a reason or note in a message. Longer texts are truncated."""

@@ -453,6 +453,7 @@ class EntryKind(IntEnum):
     ORPHAN = 8
     REGISTRATION = 9
     EVENT = 10
+    """An event of the history. Only release 1.5.0 sends these, and they are ignored."""
     ATTRIBUTE = 12
 
 

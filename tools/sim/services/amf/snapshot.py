@@ -58,7 +58,7 @@ class AmfSnapshot(NamedTuple):
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
     """Return the snapshot of an engine's state."""
     table, cluster = engine.table, engine.table.cluster
-    entries = (entry for entry in snapshot(table) if entry.kind not in (EntryKind.HANDOVER, EntryKind.EVENT))
+    entries = (entry for entry in snapshot(table) if entry.kind is not EntryKind.HANDOVER)
     view = replace(engine.health.view(), is_synchronised=engine.status.synchronised)
     known = tuple(entry._replace(since=0) for entry in entries)
     return AmfSnapshot(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 import struct
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -10,9 +9,10 @@ from typing import Final
 from aisexec import icmap
 from aisexec.services.base.service import Client, Context
 from aisexec.services.failover.amf.admin.dlm_fencing import DlmFencing
+from aisexec.services.failover.amf.admin.history import Listing, record_command
 from aisexec.services.failover.amf.admin.operations import Verdict, validate_request
 from aisexec.services.failover.amf.admin.pending import NO_QUORUM, PendingCommands
-from aisexec.services.failover.amf.admin.status import history_rows, status_rows
+from aisexec.services.failover.amf.admin.status import status_rows
 from aisexec.services.failover.amf.admin.what_if import what_if
 from aisexec.services.failover.amf.admin.why import why
 from aisexec.services.failover.amf.cluster.status import NodeStatus
@@ -23,10 +23,12 @@ from aisexec.services.failover.amf.limits import HEALTH_UNITS_MAX
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.names import EntityRef, decode_name, find_entity
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, RequestState
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec.totem.types import LOG_NOTICE
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import pack_page
+from aisexec_ipc.history import pack_events
 from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
     AMF_LIST_REQUEST,
@@ -34,7 +36,6 @@ from aisexec_ipc.layouts.amf import (
     AmfRequest,
     Entity,
     Operation,
-    Row,
     pack_document,
     pack_rows,
     pack_text,
@@ -58,7 +59,9 @@ class Commands:
         takeover: Takeover,
         health: Observer,
         dlm_fencing: DlmFencing,
+        history: History,
     ) -> None:
+        self._history = history
         self._dlm_fencing = dlm_fencing
         self._health = health
         self._context = context
@@ -71,7 +74,8 @@ class Commands:
         """Return the handlers by request id."""
         return {
             AmfRequest.LIST: self._list,
-            AmfRequest.HISTORY: self._history,
+            AmfRequest.HISTORY: self._history_rows,
+            AmfRequest.EVENTS: self._events,
             AmfRequest.HEALTH: self._health_page,
             AmfRequest.WHY: self._why,
             AmfRequest.WHAT_IF: self._what_if,
@@ -97,20 +101,25 @@ class Commands:
         version = f"{cluster.digest} {self._status.ring_seq} {health.quorate}"
         self._context.respond(client.id, pack_document(AmfRequest.HEALTH, pack_page(health, version, left)))
 
-    def _history(self, client: Client, message: bytes) -> None:
-        request, table = AMF_LIST_REQUEST.unpack(message), self._status.table
-        name = decode_name(request.entity)
-        target = find_entity(table.cluster, name) if name else None
-        if name and target is None:
-            self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.NOT_EXIST, []))
+    def _listing(self, name: str) -> Listing | None:
+        """Return the history of an entity, or all of it for an empty name. Return None for an unknown one."""
+        cluster, fence_actions = self._status.table.cluster, self._ledger.fences.monitor.history.actions
+        target = find_entity(cluster, name) if name else None
+        return None if name and target is None else Listing(self._history, fence_actions, cluster, target)
+
+    def _history_rows(self, client: Client, message: bytes) -> None:
+        request = AMF_LIST_REQUEST.unpack(message)
+        listing = self._listing(decode_name(request.entity))
+        error, rows = (CsError.NOT_EXIST, []) if listing is None else (CsError.OK, listing.rows())
+        self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, error, rows, request.skip))
+
+    def _events(self, client: Client, message: bytes) -> None:
+        request = AMF_LIST_REQUEST.unpack(message)
+        if (listing := self._listing(decode_name(request.entity))) is None:
+            self._context.respond(client.id, pack_text(AmfRequest.EVENTS, CsError.NOT_EXIST))
             return
-        fence_rows = (
-            Row(Entity.NODE, one.node, "", one.node, one.text, one.nodeid, since=one.time)
-            for one in reversed(self._ledger.fences.monitor.history.actions)
-            if target is None or target.entity is Entity.CLUSTER or target == (Entity.NODE, one.nodeid)
-        )
-        rows = list(heapq.merge(history_rows(table, target), fence_rows, key=lambda row: -row.since))
-        self._context.respond(client.id, pack_rows(AmfRequest.HISTORY, CsError.OK, rows, request.skip))
+        page = pack_events(listing.events(request.skip))
+        self._context.respond(client.id, pack_document(AmfRequest.EVENTS, page))
 
     def _why(self, client: Client, message: bytes) -> None:
         table = self._status.table
@@ -165,6 +174,9 @@ class Commands:
         if error == CsError.OK:
             what = f"{Operation(request.operation).name.lower()} {name}"
             self._context.log(LOG_NOTICE, f"Command accepted from uid {client.uid}, pid {client.pid}: {what}")
+        if error == CsError.OK and request.operation != Operation.ENSURE_OFF:
+            cluster = self._status.table.cluster
+            record_command(self._history, cluster, client, Operation(request.operation), name, destination)
         if error != CsError.OK or request.operation in _ANSWERED_AT_ONCE:
             self._context.respond(client.id, pack_text(AmfRequest.ADMIN, error, [text] if text else ()))
 

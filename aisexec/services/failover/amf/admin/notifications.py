@@ -1,4 +1,4 @@
-"""Publishes the table's events to the log and to the event service."""
+"""Publishes the table's events to the log, the history and the event service."""
 
 from __future__ import annotations
 
@@ -7,7 +7,10 @@ from typing import Final
 from aisexec.services.base.service import Context
 from aisexec.services.data.evt.engine import Evt
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.history.engine import History
+from aisexec.services.history.entries import Entry
 from aisexec.totem.types import LOG_NOTICE
+from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.amf import Entity
 
 CHANNEL: Final = b"amf"
@@ -19,21 +22,26 @@ CHANNEL: Final = b"amf"
 class Notifications:
     """Writes one log line, and publishes one event, for each change of a service."""
 
-    def __init__(self, context: Context, publisher: Evt) -> None:
+    def __init__(self, context: Context, publisher: Evt, history: History) -> None:
+        self._history = history
         self._context = context
         self._publisher = publisher
 
-    def flush(self, table: Table, *, publish: bool) -> None:
-        """Log the table's new events, and also publish them if `publish` is set.
+    def flush(self, table: Table, time: int, *, publish: bool) -> None:
+        """Log and record the table's new events, and also publish them if `publish` is set.
 
-        Only one node sets `publish`, so that each event is published once.
+        Only one node sets `publish`, so that each event is published once. `time` is that of the message
+        that has just been delivered, so that all nodes record equal entries.
         """
         events, table.events = table.events, []
         for event in events:
             unit = table.cluster.units[event.unit]
-            name = table.cluster.groups[unit.group].label
+            name, subject = table.cluster.groups[unit.group].label, ""
             if event.entity is Entity.INSTANCE:
-                name = table.cluster.instances[event.number].label
+                instance = table.cluster.instances[event.number]
+                name, subject = instance.label, instance.name
+            entry = Entry(max(0, time), EventKind.STATE, event.text, subject, unit.name, event.role)
+            self._history.add(entry, is_shared=not (publish and table.mismatched))
             self._context.log(LOG_NOTICE, f"{name} on {unit.label}: {event.text}")
             if publish:
                 words = name, unit.label, event.role.name.lower() if event.role else "changed"

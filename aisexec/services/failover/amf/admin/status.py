@@ -1,4 +1,4 @@
-"""Builds the rows of the status listing and of the history."""
+"""Builds the rows of the status listing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 from aisexec.config.types.cluster import Kind, Node, Unit
 from aisexec.services.failover.amf.admin.why_replicas import data_note
 from aisexec.services.failover.amf.messages import FIT
-from aisexec.services.failover.amf.names import EntityRef, short_name, units_of
+from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.records import ACTIVE, NONE, STANDBY, Assignment, PendingStep
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Admin, Entity, Operational, Presence, Row
@@ -120,21 +120,3 @@ def _component_rows(unit: Unit, assignment: Assignment, step: PendingStep | None
             presence=presence,
             since=step.since if step is not None and presence in _IN_PROGRESS else 0,
         )  # fmt: skip
-
-
-def history_rows(table: Table, target: EntityRef | None) -> Iterator[Row]:
-    """Yield the events that concern an entity, or all events, newest first."""
-    cluster = table.cluster
-    units = () if target is None else units_of(cluster, target)
-    for event in reversed(table.history):
-        unit = cluster.units[event.unit]
-        name, label, concerns = unit.name, cluster.groups[unit.group].label, event.unit in units
-        if event.entity is Entity.INSTANCE:
-            name, label = cluster.instances[event.number].name, cluster.instances[event.number].label
-            if target is not None and target.entity is Entity.INSTANCE:
-                concerns = event.number == target.number
-        if target is None or concerns:
-            yield Row(
-                event.entity, name, label, unit.label, event.text,
-                nodeid=unit.nodeid, role=event.role, since=event.time,
-            )  # fmt: skip

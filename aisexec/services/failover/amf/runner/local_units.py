@@ -27,6 +27,7 @@ from aisexec.services.failover.amf.messages import (
     UnitPresence,
     UnitReport,
 )
+from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.orphans import Orphans
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.strays import STRAY_KEY, Strays
@@ -34,6 +35,7 @@ from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.services.failover.amf.table.renaming import match_units, with_names, without_node
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.history.engine import History
 from aisexec_ipc.layouts.amf import Presence
 
 
@@ -57,13 +59,15 @@ class LocalUnits:
         send: Send,
         on_changed: Callable[[], None],
         is_guard_ready: Callable[[], bool],
+        history: History,
     ) -> None:
         self._is_guard_ready = is_guard_ready
         self._nodeid = context.nodeid
         self._send = send
         self._on_changed = on_changed
         dispatcher = Dispatcher(context, self._on_progress)
-        self._actions = SerialActions(context.machine.programs, dispatcher.dispatch)
+        self._recorder = ActionRecorder(context, history, self._find)
+        self._actions = SerialActions(self._recorder, dispatcher.dispatch)
         programs, notifier = self._actions, AgentNotifier(dispatcher)
         self.host = Host(context, table, self._on_report, programs, dispatcher, Registry(context), notifier)
         self.strays = Strays(self.host, self._on_strays_changed)
@@ -128,6 +132,14 @@ class LocalUnits:
             self.components[configured.name] = self.components[one.name] = Located(local, one)
 
     # Queries.
+
+    def _find(self, name: str) -> tuple[LocalUnit, Component] | None:
+        """Return a component of this node with its unit, even if a reload has removed either."""
+        located = self.components.get(name)
+        if located is not None and located.unit.number in self.runners:
+            return self.runners[located.unit.number].unit, located.component
+        units = (runner.unit for runner in (*self.runners.values(), *self._removed) if "safComp=" in name)
+        return next(((unit, one) for unit in units for one in unit.components if one.name == name), None)
 
     @property
     def is_known(self) -> bool:
@@ -288,6 +300,7 @@ class LocalUnits:
             self.reconcile(list(self.runners))
             return
         self.commands_failed += isinstance(event, Ran) and bool(event.status or event.timed_out)
+        self._recorder.on_event(event, self.neighbours.units.values())
         self._actions.on_event(event)
 
     def on_guard_resumed(self, held: Collection[Held]) -> None:
@@ -334,6 +347,7 @@ class LocalUnits:
         self._orphans.clear()
         self.neighbours.unstoppable.clear()
         self._actions.clear()
+        self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
         self.strays.on_guard_stopped_all()
         for runner in (*self.runners.values(), *self._removed):

@@ -6,7 +6,6 @@ All nodes load the new file at the same position in the message order, so they c
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
 from aisexec.config.types.cluster import Cluster, Group, Instance
 from aisexec.services.failover.amf.table.records import NodeState
@@ -36,10 +35,6 @@ def migrate(old: Table, cluster: Cluster, *, has_all_hellos: bool) -> Table:
     instances = _renumbering(old.cluster.instances, cluster.instances)
     groups = _renumbering(old.cluster.groups, cluster.groups)
     _copy_states(old, new, units, instances, groups)
-    for event in old.history:
-        numbers = instances if event.entity is Entity.INSTANCE else units
-        if event.unit in units and event.number in numbers:
-            new.history.append(replace(event, unit=units[event.unit], number=numbers[event.number]))
     for before, after in instances.items():
         new.plan[after] = {units[unit]: role for unit, role in old.plan[before].items() if unit in units}
         for unit, assignment in old.assignments[before].items():

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from aisexec.config.types.cluster import Cluster, Group, Redundancy, Unit
-from aisexec.services.failover.amf.limits import HISTORY_MAX
 from aisexec.services.failover.amf.messages import FIT, Fitness, RecordStatus, ReplicaReport
 from aisexec.services.failover.amf.names import in_words, resource_name
 from aisexec.services.failover.amf.table.attributes import Attributes
@@ -119,8 +118,7 @@ class Table:
     dirty_units: set[int] = field(default_factory=set)
     """The units that the runner has to reconcile. The engine empties the set after each message."""
     events: list[HistoryEvent] = field(default_factory=list)
-    """The events that have not been logged yet."""
-    history: list[HistoryEvent] = field(default_factory=list)
+    """The events that have not been passed to the log and the history yet."""
     _related: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
     ties: Ties = field(init=False)
     switchovers: int = 0
@@ -172,11 +170,8 @@ class Table:
         self.dirty_units |= set(range(len(self.units)))
 
     def record(self, event: HistoryEvent) -> None:
-        """Add an event to the history and queue it for the log."""
+        """Queue an event for the log and the history."""
         self.events.append(event)
-        self.history.append(event)
-        if len(self.history) > HISTORY_MAX:
-            del self.history[0]
 
     # Units and instances.
 

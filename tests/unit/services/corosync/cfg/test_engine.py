@@ -11,6 +11,7 @@ from aisexec.services.base.messages import CFG_KILL_NODE, EXEC_HEADER
 from aisexec.services.base.service import Client
 from aisexec.services.configuration.reload import Reload
 from aisexec.services.corosync.cfg.engine import Cfg
+from aisexec.services.history.engine import History
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.cfg import (
@@ -44,7 +45,7 @@ class Stage:
         self.context.options = ExecutiveOptions(addresses={1: "10.0.0.1", 2: "10.0.0.2", 3: "fd00::3"})
         self.context.members = (1, 2)
         self.context.reached = {1, 2}
-        self.service = Cfg(self.context, Reload(self.context))
+        self.service = Cfg(self.context, Reload(self.context), History(self.context))
         self.clients: dict[int, Client] = {}
 
     def client(self, number: int) -> Client:

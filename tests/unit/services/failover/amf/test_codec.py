@@ -208,8 +208,9 @@ def test_unknown_enum_value_is_an_anomaly(function):
 def test_snapshot_round_trips_through_the_released_encoding():
     table = Table(described("service web {\n run = x\n}\n", 2))
     restore(table, unpack_entries(SNAPSHOT))
-    assert {entry.kind for entry in snapshot(table)} == set(EntryKind)
-    assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT
+    assert {entry.kind for entry in snapshot(table)} == set(EntryKind) - {EntryKind.EVENT}
+    (event,) = (one for one in unpack_entries(SNAPSHOT) if one.kind is EntryKind.EVENT)
+    assert b"".join(map(pack_entry, snapshot(table))) == SNAPSHOT.replace(pack_entry(event), b"")
     assert (table.actives(0), table.unleased, table.maintenance, table.admin_time) == ([0], {2}, {2}, 9)
 
 

@@ -1,0 +1,305 @@
+"""Records in the history what the guard does for the steps of this node's services.
+
+Every request of every driver reaches the guard through `ActionRecorder`, so a new action needs no code here.
+Requests that change nothing are routine, and are recorded only if they explain something: a check that fails,
+a probe with a new and abnormal result, or a notification that is slow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.services.base.programs import (
+    UNKNOWN_STATUS,
+    Addressed,
+    Command,
+    Ended,
+    Mount,
+    Mounted,
+    ProgramEvent,
+    Ran,
+    Started,
+    Stopped,
+)
+from aisexec.services.base.service import Context
+from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.limits import SLOW_ACTION_TIME
+from aisexec.services.failover.amf.names import short_name
+from aisexec.services.failover.amf.runner.action_results import (
+    CHECK,
+    PROBE,
+    SETUP,
+    START,
+    STOP,
+    action_name,
+    last_output,
+    outcome_of,
+)
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.history.engine import History
+from aisexec.services.history.entries import RUN, Entry, Running
+from aisexec_ipc.history import EventKind
+
+FIRST_CHECK: Final = "first check"
+"""All the checks with which a start waits until its step works. They count as one action."""
+
+_ROUTINE: Final = (SETUP, FIRST_CHECK, "meta-data", "notify")
+"""The actions whose success is recorded only if it is slow."""
+
+_NORMAL_PROBES: Final = (*ocf.RUNNING, *ocf.PROMOTED, ocf.NOT_RUNNING)
+
+Find = Callable[[str], "tuple[LocalUnit, Component] | None"]
+"""Returns the component of this node that has a given name, and its unit."""
+
+
+@dataclass(slots=True)
+class _Action:
+    unit: LocalUnit
+    component: Component
+    name: str
+    began: float
+    since: int
+    """The same moment as `began`, by the wall clock."""
+    is_routine: bool = False
+    may_fail: bool = False
+    """True if an exit status other than 0 is a normal answer."""
+    last_result: Ran | None = None
+    """The latest failure of a first check."""
+
+
+class ActionRecorder:
+    """A wrapper around `Programs` that times each request, and records its result."""
+
+    def __init__(self, context: Context, history: History, find: Find) -> None:
+        self._context = context
+        self._programs = context.machine.programs
+        self._history = history
+        self._find = find
+        self._actions: dict[int, _Action] = {}
+        """The requests that the guard is executing, by number."""
+        self._first_checks: dict[str, _Action] = {}
+        """The first checks that have not passed yet, by component name."""
+        self._abnormal: dict[tuple[str, str], str] = {}
+        """The outcome of each component's latest check and probe, if that was abnormal."""
+        self._stopped: set[str] = set()
+        """The components whose stop command has just succeeded, so that the guard only has to clean up."""
+        self._timer: Alarm | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        """Pass the requests that have no result straight to the guard."""
+        return getattr(self._programs, name)
+
+    # Requests.
+
+    def run(self, number: int, component: str, command: Command, timeout: float) -> None:
+        if (found := self._find(component.removeprefix("copies="))) is not None:
+            self._begin(number, self._action_of(*found, command))
+        self._programs.run(number, component, command, timeout)
+
+    def start(self, number: int, component: str, command: Command) -> None:
+        self._begin_named(number, component, START)
+        self._programs.start(number, component, command)
+
+    def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
+        self._begin_named(number, component, STOP)
+        self._programs.stop(number, component, timeout, asked=asked)
+
+    def add_address(
+        self, number: int, component: str, address: str, device: str, *, probes: bool = True
+    ) -> None:
+        self._begin_named(number, component, START)
+        self._programs.add_address(number, component, address, device, probes=probes)
+
+    def remove_address(self, number: int, component: str, address: str) -> None:
+        self._begin_named(number, component, STOP)
+        self._programs.remove_address(number, component, address)
+
+    def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
+        self._begin_named(number, component, START)
+        self._programs.mount(number, component, mount, timeout)
+
+    def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
+        self._begin_named(number, component, STOP)
+        self._programs.unmount(number, component, directory, timeout)
+
+    def _action_of(self, unit: LocalUnit, component: Component, command: Command) -> _Action:
+        check = None
+        if component.check is not None and component.kind is not Kind.AGENT:
+            check = unit.drivers[component.kind].check_command(component, component.check)
+        name = action_name(component, command, check)
+        is_starting = unit.starting is not None and unit.starting.name == component.name
+        action = _Action(unit, component, name, self._context.now, self._context.wall_time)
+        if component.name not in unit.running and name != STOP:
+            action.name = PROBE
+        elif is_starting and name == CHECK:
+            return self._first_checks.setdefault(component.name, replace(action, name=FIRST_CHECK))
+        elif name == STOP and component.kind is not Kind.AGENT and not unit.is_stopping(component):
+            # A stop command also runs as a precaution, and many fail when there is nothing to stop.
+            action.is_routine = action.may_fail = is_starting or not component.systemd_unit
+        return action
+
+    def _begin_named(self, number: int, component: str, name: str) -> None:
+        if (found := self._find(component)) is None:
+            return
+        action = _Action(*found, name, self._context.now, self._context.wall_time)
+        if name == STOP:  # the guard ends the component's unfinished requests without a reply
+            self._interrupt(lambda one: one.component.name == component)
+            action.is_routine = component in self._stopped
+        self._begin(number, action)
+
+    def _begin(self, number: int, action: _Action) -> None:
+        self._actions[number] = action
+        if action.name != SETUP:
+            self._stopped.discard(action.component.name)
+        if action.name == STOP:
+            self._abnormal.pop((action.component.name, CHECK), None)
+            self._interrupt(lambda one: one is self._first_checks.get(action.component.name))
+        if self._timer is None and _holds_up(action):
+            self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer)
+
+    # Results.
+
+    def on_event(self, event: ProgramEvent, units: Iterable[LocalUnit]) -> None:
+        """Record the result of a request. The caller has not yet passed the event to the driver."""
+        if isinstance(event, Ended):
+            for unit in units:
+                self._on_exit(unit, event)
+        if not isinstance(event, Ran | Started | Stopped | Addressed | Mounted):
+            return
+        if (action := self._actions.pop(event.number, None)) is None:
+            return
+        if isinstance(event, Ran):
+            self._on_ran(action, event)
+        elif event.problem or not action.is_routine or self._is_slow(action):
+            outcome = "failed" if event.problem else "succeeded"
+            self._history.add(self._entry(action, outcome, event.problem, has_failed=bool(event.problem)))
+        if self._is_slow(action):
+            self._publish()
+
+    def _on_ran(self, action: _Action, result: Ran) -> None:
+        unit = action.unit
+        is_ignored = result.number not in unit.checks and result.number != unit.env.waiter.awaited
+        if action.name == CHECK and is_ignored and not (result.timed_out or self._is_slow(action)):
+            return  # the step's role has changed since the check began
+        name, has_failed = action.component.name, self._has_failed(action, result)
+        if action.name == FIRST_CHECK and has_failed:
+            action.last_result = result
+            return
+        if action.name == FIRST_CHECK:
+            self._first_checks.pop(name, None)
+        if action.name in (CHECK, PROBE):
+            outcome = f"{result.status} {result.timed_out}" if has_failed else ""
+            before = self._abnormal.pop((name, action.name), "")
+            if outcome:
+                self._abnormal[name, action.name] = outcome
+            is_news = outcome != before or (has_failed and action.name == CHECK)
+            is_news |= self._is_slow(action) and action.unit.starting is not None
+        else:
+            is_routine = action.is_routine or action.name in _ROUTINE
+            is_news = has_failed or self._is_slow(action) or not is_routine
+        if action.name == STOP and not has_failed and action.unit.is_stopping(action.component):
+            self._stopped.add(name)
+        if is_news:
+            self._record_result(action, result, has_failed)
+
+    def _has_failed(self, action: _Action, result: Ran) -> bool:
+        component = action.component
+        if result.timed_out or action.may_fail:
+            return result.timed_out
+        if action.name == PROBE:
+            return component.kind is Kind.AGENT and result.status not in _NORMAL_PROBES
+        if action.name in (CHECK, FIRST_CHECK):
+            return bool(action.unit.drivers[component.kind].check_problem(component, result))
+        return bool(result.status)
+
+    def _on_exit(self, unit: LocalUnit, event: Ended) -> None:
+        """Record that a component has ended by itself, if it belongs to this unit."""
+        for component in unit.components:
+            has_daemonised = component.aware and not event.status
+            if unit.env.exit_requests.get(component.name) != event.number or has_daemonised:
+                continue
+            action = _Action(unit, component, RUN, self._context.now, self._context.wall_time)
+            outcome = outcome_of(event, is_agent=False, has_failed=True)
+            entry = self._entry(action, outcome, event.output, has_failed=True)
+            status = None if event.status == UNKNOWN_STATUS else event.status
+            self._history.add(entry._replace(milliseconds=None, status=status))
+
+    def on_guard_stopped_all(self, units: Iterable[LocalUnit]) -> None:
+        """Record that the guard has stopped everything by itself, which ends all requests."""
+        self._interrupt(lambda action: True)
+        self._stopped.clear()
+        self._abnormal.clear()
+        if any(unit.has_controlled_running for unit in units):
+            text = "the guard has stopped all services, because their lease has expired or a guard has died"
+            context = self._context
+            self._history.add(Entry(context.wall_time, EventKind.NODE, text, nodeid=context.nodeid))
+
+    def _interrupt(self, is_over: Callable[[_Action], bool]) -> None:
+        """Record the end of the actions that will have no result."""
+        ended = [one for one in self._unfinished() if is_over(one)]
+        if not ended:
+            return
+        self._actions = {number: one for number, one in self._actions.items() if not is_over(one)}
+        self._first_checks = {name: one for name, one in self._first_checks.items() if not is_over(one)}
+        for action in ended:
+            if action.last_result is not None:
+                self._record_result(action, action.last_result, has_failed=True)
+            elif action.name not in (CHECK, PROBE, SETUP) or self._is_slow(action):
+                self._history.add(self._entry(action, "was interrupted", "", has_failed=False))
+        self._publish()
+
+    def _record_result(self, action: _Action, result: Ran, has_failed: bool) -> None:
+        is_agent = action.component.kind is Kind.AGENT and action.name != "prepare"
+        outcome = outcome_of(result, is_agent=is_agent, has_failed=has_failed)
+        entry = self._entry(action, outcome, result.output, has_failed=has_failed)
+        self._history.add(entry._replace(status=None if result.timed_out else result.status))
+
+    def _entry(self, action: _Action, outcome: str, output: str, *, has_failed: bool) -> Entry:
+        context = self._context
+        return Entry(
+            context.wall_time,
+            EventKind.ACTION,
+            outcome,
+            unit=action.unit.config.name,
+            nodeid=context.nodeid,
+            step=short_name(action.component.name),
+            action=action.name,
+            milliseconds=round(1000 * (context.now - action.began)),
+            output=last_output(action.component, output),
+            has_failed=has_failed,
+        )
+
+    # Actions in progress.
+
+    def _unfinished(self) -> list[_Action]:
+        requests = (one for one in self._actions.values() if one.name != FIRST_CHECK)
+        return [*requests, *self._first_checks.values()]
+
+    def _is_slow(self, action: _Action) -> bool:
+        return self._context.now >= action.began + SLOW_ACTION_TIME
+
+    def _shown(self) -> list[_Action]:
+        """Return the unfinished actions that a service may be waiting for, oldest first."""
+        shown = (one for one in self._unfinished() if _holds_up(one))
+        return sorted(shown, key=lambda one: one.began)
+
+    def _on_timer(self) -> None:
+        self._publish()
+        young = any(not self._is_slow(one) for one in self._shown())
+        self._timer = self._context.call_later(SLOW_ACTION_TIME, self._on_timer) if young else None
+
+    def _publish(self) -> None:
+        self._history.set_running(
+            Running(one.unit.config.name, short_name(one.component.name), one.name, one.since)
+            for one in self._shown()
+            if self._is_slow(one)
+        )
+
+
+def _holds_up(action: _Action) -> bool:
+    """Return False for the checks and probes that run in the background."""
+    return action.name not in (CHECK, PROBE) or action.unit.starting is not None

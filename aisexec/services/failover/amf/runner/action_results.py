@@ -1,0 +1,70 @@
+"""Names the commands that drivers run, and describes their results for the history."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from aisexec.config.types.cluster import META, Component
+from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
+from aisexec.services.failover.amf.drivers import ocf
+from aisexec.services.failover.amf.drivers.process import NO_OPERATION
+from aisexec.services.fencing.fence_agents import SECRET_OPTION
+from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
+
+START, STOP, CHECK, PROBE = "start", "stop", "check", "probe"
+
+SETUP: Final = "setup"
+"""The name of a command that only passes something to the guard."""
+
+_URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]*:)[^\s/@]+@")
+
+
+def action_name(component: Component, command: Command, check: Command | None) -> str:
+    """Return what a command does for a component whose periodic check is `check`.
+
+    A command that is none of the component's is named after its program. Its arguments could be secret.
+    """
+    if command.argv == NO_OPERATION:
+        return SETUP
+    known = {
+        component.cleanup: STOP, component.terminate: STOP, component.instantiate: START,
+        component.prepare: "prepare",
+    }  # fmt: skip
+    if ocf.component_of(command) and component.instantiate[:1] == command.argv[-2:-1]:
+        if command.argv[-1] != "monitor":
+            return command.argv[-1]
+        return PROBE if command.env.get(f"{META}interval") == "0" else CHECK
+    if check is not None and command.argv == check.argv:
+        return CHECK
+    return known.get(command.argv) or command.argv[0].rpartition("/")[2]
+
+
+def outcome_of(result: Ran | Ended, *, is_agent: bool, has_failed: bool) -> str:
+    """Return how a command has ended, as a phrase that follows its name."""
+    if isinstance(result, Ran) and result.timed_out:
+        return "timed out"
+    if result.status == UNKNOWN_STATUS:
+        return "ended"
+    if result.status < 0:
+        return f"was killed by signal {-result.status}"
+    if not (result.status or has_failed):
+        return "succeeded"
+    meaning = ocf.MEANINGS.get(result.status) if is_agent else None
+    return f"exited with status {result.status}" + (f" ({meaning})" if meaning else "")
+
+
+def last_output(component: Component, output: str) -> str:
+    """Return an agent's exit reason, or else the last line of some output, without the step's passwords."""
+    lines = output.strip().splitlines()
+    reasons = [line.removeprefix(ocf.EXIT_REASON) for line in lines if line.startswith(ocf.EXIT_REASON)]
+    text = (reasons or lines or [""])[-1].strip()
+    if not text:
+        return ""
+    check = component.check.argv if component.check else ()
+    words = (*component.instantiate, *component.terminate, *component.cleanup, *component.prepare, *check)
+    settings = [*component.env, *(word.partition("=")[::2] for word in words)]
+    secrets = (one for name, one in settings if len(one) >= SECRET_MIN and SECRET_OPTION.fullmatch(name))
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, NOT_SHOWN)
+    return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)

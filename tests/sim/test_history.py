@@ -1,0 +1,213 @@
+"""The history explains outages: it has the actions, the commands and the lost nodes, on every node."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from aisexec.services.history import limits
+from aisexec.services.history.engine import History
+from aisexec_ipc.history import EventKind
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_tools.sim.cluster.software import Software
+from tests.harness.failover import Failover
+
+pytestmark = pytest.mark.tier("ci")
+
+WEB = "service web {\n run = /bin/web\n}\n"
+DB = """
+service db {
+    agent = ocf:heartbeat:pgsql password=hunter22
+    standby = all
+    prepare = /bin/follow
+}
+"""
+SHARED = limits.BACKLOG_DELAY + 1
+"""The seconds after which the members of a new ring have the same short history."""
+
+
+@pytest.fixture
+def commands(monkeypatch):
+    """A dictionary that gives commands a duration, an exit status and an output, by their last word."""
+    behaviours, run = {}, Software._run
+
+    def altered(self, process):
+        if process.argv[-1] not in behaviours:
+            return run(self, process)
+        seconds, status, output = behaviours[process.argv[-1]]
+        return process.after(seconds, lambda: process.exit(status, output) if status else run(self, process))
+
+    monkeypatch.setattr(Software, "_run", altered)
+    return behaviours
+
+
+def started(conf=WEB, nodes=3):
+    cluster = Failover(conf, nodes).start()
+    cluster.pass_time(SHARED)
+    return cluster
+
+
+def texts(cluster, kind, entity="", at="alpha"):
+    return [f"{one.node}: {one.text}" for one in cluster.events(entity, at) if one.kind is kind]
+
+
+def failures(cluster, at="alpha"):
+    return [one for one in cluster.events(at=at) if one.failed]
+
+
+@pytest.mark.tier("test")
+def test_each_start_that_times_out_is_recorded_on_all_nodes(commands):
+    commands["/bin/follow"] = 100, 0, ""
+    cluster = started(DB, 2)
+    cluster.pass_time(4)
+    found = [one for one in failures(cluster, "beta") if one.node == "alpha"]
+    assert len(found) == 2
+    for one in found:
+        assert (one.service, one.step, one.action, one.exit_status) == ("db", "pgsql", "prepare", None)
+        assert one.duration == pytest.approx(2, abs=0.1)
+        assert one.text == "prepare of step pgsql timed out after 2.0 s"
+
+
+def test_failed_action_has_its_exit_status_and_reason_without_passwords(commands):
+    commands["promote"] = 0.5, 1, "ocf-exit-reason:hunter22 fails at pg://me:sesame@db \x1b[2J\nnoise\n"
+    first = failures(started(DB, 2))[0]
+    assert (first.action, first.exit_status) == ("promote", 1)
+    assert first.output == "(not shown) fails at pg://me:(not shown)@db \x1b[2J"
+
+
+def test_planned_move_records_its_actions_and_no_failure():
+    cluster = started(DB, 2)
+    ((source,),) = (one.active for one in cluster.health().services)
+    target, known = "beta" if source == "alpha" else "alpha", len(cluster.events())
+    assert cluster.order(Operation.SI_SWAP, "db", target) == "OK"
+    cluster.pass_time(3)
+    new = cluster.events()[known:]
+    assert (new[0].kind, new[0].text, new[0].uid) == (EventKind.COMMAND, f"service move db {target}", 0)
+    assert [(one.node, one.action) for one in new if one.action] == [(source, "demote"), (target, "promote")]
+    assert not failures(cluster)
+
+
+def test_each_failed_check_is_recorded_and_passing_ones_are_not(commands):
+    cluster = started("service web {\n run = /bin/web\n check = /bin/ask\n every = 1s\n fall = 3\n}\n", 2)
+    commands["/bin/ask"] = 0, 2, "no answer"
+    assert cluster.wait(lambda: cluster.engine().local.restarts, 10)
+    del commands["/bin/ask"]
+    cluster.pass_time(5)
+    found = [one.text for one in cluster.events() if "check" in one.action]
+    assert found == ["check of step program exited with status 2 after 0.0 s: no answer"] * 3
+
+
+def test_checks_that_a_start_waits_for_count_as_one_action(commands):
+    commands["/bin/ask"] = 0, 2, "no answer"
+    cluster = started("service web {\n run = /bin/web\n start = 2s\n check = /bin/ask\n}\n", 2)
+    cluster.pass_time(1)
+    (first,) = failures(cluster)
+    assert (first.action, first.exit_status, first.output) == ("first check", 2, "no answer")
+    assert first.duration == pytest.approx(2, abs=0.3)
+
+
+def test_commands_are_recorded_and_listed_for_the_services_that_they_concern():
+    cluster = started(WEB + WEB.replace("web", "app"))
+    for operation, entity in (
+        (Operation.MAINTENANCE_ON, "cluster"), (Operation.MAINTENANCE_OFF, "cluster"),
+        (Operation.LOCK, "web"), (Operation.LOCK, "app"), (Operation.LOCK, "gamma"),
+    ):  # fmt: skip
+        assert cluster.order(operation, entity, at="beta") == "OK"
+    assert cluster.order(Operation.SI_SWAP, "web") != "OK"
+    cluster.node("gamma").power_off()
+    cluster.pass_time(3)
+    assert cluster.order(Operation.GONE, "gamma", at="beta") == "OK"
+    cluster.pass_time(1)
+    assert texts(cluster, EventKind.COMMAND, "web") == [
+        "beta: maintenance on cluster", "beta: maintenance off cluster", "beta: service stop web",
+        "beta: node standby gamma", "beta: node confirm-off gamma",
+    ]  # fmt: skip
+
+
+def test_lost_node_is_explained_by_each_survivor_and_by_itself_when_it_is_back():
+    cluster = started()
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta")
+    cluster.pass_time(1)
+    left = "alpha: left the membership of beta, gamma; last heard 2.2 s ago"
+    for name in ("beta", "gamma"):
+        assert texts(cluster, EventKind.NODE, "web", name)[-1] == left
+    cluster.node("alpha").start()
+    cluster.pass_time(SHARED + 1)
+    assert set(cluster.events()) == set(cluster.events(at="gamma"))
+    assert sum("alpha: the daemon has started" in one for one in texts(cluster, EventKind.NODE)) == 2
+
+
+def test_merge_keeps_the_events_of_both_partitions():
+    cluster = started()
+    cluster.partition([1], [2, 3])
+    assert cluster.runs("web", "beta")
+    cluster.heal()
+    cluster.pass_time(SHARED + 2)
+    assert set(cluster.events()) == set(cluster.events(at="gamma"))
+    assert "alpha: no quorum with alpha" in texts(cluster, EventKind.NODE, at="gamma")
+    assert "beta: active (was alpha: node lost)" in texts(cluster, EventKind.STATE)
+
+
+def test_event_is_listed_once_without_a_quorum_provider():
+    cluster = Failover(WEB, quorum=None).start()
+    assert cluster.runs("web", "alpha")
+    cluster.node("alpha").power_off()
+    assert cluster.runs("web", "beta")
+    cluster.node("alpha").start()
+    cluster.pass_time(SHARED + 1)
+    assert texts(cluster, EventKind.STATE).count("alpha: no longer active: node lost") == 1
+
+
+def test_history_survives_the_restart_of_all_nodes():
+    cluster = started(nodes=2)
+    before = cluster.events()
+    for node in cluster.nodes.values():
+        node.power_off()
+    assert set(before) < set(cluster.start().events())
+
+
+def test_file_of_release_1_5_0_opens_whole_and_stays_as_it_is():
+    web, gone = "safSu=alpha,safSg=web,safApp=web", "safSu=omega,safSg=old,safApp=old"
+    stored = [[5, "safSi=old,safApp=old", gone, "active", 1]]
+    stored += [[n, "", web, f"#{n}", 0] for n in range(6, 105)]
+    cluster, content = Failover(WEB, 2), json.dumps(stored).encode()
+    cluster.node("alpha").disk.store("amf_history", content)
+    cluster.start().pass_time(SHARED + 1)
+    found = [(one.service, one.node, one.text) for one in cluster.events(at="beta")[:100]]
+    assert found == [("old", "omega", "active")] + [("web", "alpha", f"#{n}") for n in range(6, 105)]
+    assert cluster.node("alpha").disk.load("amf_history") == content
+
+
+def test_previous_release_gets_no_message_and_catches_up_after_its_upgrade(monkeypatch):
+    received, on_report = [], History._on_report
+    monkeypatch.setattr(History, "_on_report", lambda *given: (received.append(given), on_report(*given)))
+    cluster = Failover(WEB)
+    gamma = cluster.node("gamma")
+    gamma.is_previous_release = True
+    cluster.start().pass_time(SHARED)
+    assert not received
+    gamma.leave()
+    cluster.pass_time(1)
+    gamma.is_previous_release = False
+    gamma.start()
+    cluster.pass_time(SHARED + 1)
+    actions = texts(cluster, EventKind.ACTION, at="gamma")
+    assert "alpha: start of step program succeeded after 0.0 s" in actions
+
+
+def test_flood_of_failures_is_bounded_and_displaces_nothing_else(commands, monkeypatch):
+    cluster = started(WEB.replace("}", "check = /bin/ask\n every = 100ms\n fall = 1000\n}"), 2)
+    calls, seconds = [], 23
+    for name in ("_write", "_on_send_timer"):
+        real = getattr(History, name)
+        monkeypatch.setattr(History, name, lambda self, n=name, real=real: (calls.append(n), real(self)))
+    commands["/bin/ask"] = 0, 1, "x" * 1000
+    cluster.pass_time(seconds)
+    found = failures(cluster, "beta")
+    assert len(found) == limits.HISTORY_SERIES_MAX
+    assert len(found[0].output) == limits.HISTORY_TEXT_MAX
+    assert "alpha: active" in texts(cluster, EventKind.STATE)
+    assert calls.count("_on_send_timer") <= seconds / limits.SEND_INTERVAL
+    assert calls.count("_write") <= 2 * seconds / limits.STORE_DELAY
