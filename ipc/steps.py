@@ -63,6 +63,8 @@ class Fact(StrEnum):
     """The nodes are powered off, and will never return with their present state."""
     DATA_LOST = "data_lost"
     """The data on the nodes is permanently lost."""
+    NEWEST = "newest"
+    """No other replica has newer data than the node's."""
     WORK_DONE = "work_done"
     """The work for which the nodes are in maintenance is done."""
 
@@ -269,6 +271,7 @@ _FACTS: Final[Mapping[Fact, str]] = {
     Fact.OFF: "make sure that {nodes} {are} powered off and ",
     Fact.GONE: "if {nodes} {are} powered off and will never return, ",
     Fact.DATA_LOST: "if the data on {nodes} is permanently lost, ",
+    Fact.NEWEST: "if {nodes} has the newest data, ",
     Fact.WORK_DONE: "when the work is done, ",
 }
 

@@ -7,11 +7,12 @@ import os
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
+from aisexec.config.amf.standby import REPLICAS
 from aisexec.config.load import load
 from aisexec.host.journal_files import JournalFiles
 from aisexec.host.lock import LockError, NodeLock
@@ -35,6 +36,7 @@ from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
 from aisexec.services.failover.amf.table.attributes import ATTRIBUTES_FILE
+from aisexec.services.failover.amf.table.restored import restored_attributes
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.layouts.msg import parts_of
 from aisexec_tools.common.tables import print_table, shown
@@ -345,6 +347,7 @@ def restore(path: str) -> list[Item]:
     restored = items(entries)
     if kv_records.HEAD_KEY in entries:
         entries[kv_records.HEAD_KEY] = _advanced(bytes(entries[kv_records.HEAD_KEY]))
+    replicated = _replicated_services()
     state_dir = enter_state_directory(state_directory())
     lock = NodeLock(state_dir)
     lock.acquire()
@@ -356,7 +359,7 @@ def restore(path: str) -> list[Item]:
                 f"This node already has durable state in {files.path}. To discard it, move this folder away"
                 " on all nodes."
             )
-        _store_small_files(entries)
+        _store_small_files(entries, replicated)
         kept = {key: value for key, value in entries.items() if not key.startswith(FILE_PREFIX)}
         if kept:
             content = b"".join(pack_backup(kept, int.from_bytes(os.urandom(8), "little")))
@@ -388,15 +391,27 @@ def restore_summary(found: list[Item]) -> str:
     return f"{summary(found)}. Restore the same backup on all nodes, then start them."
 
 
-def _store_small_files(entries: Mapping[bytes, bytes | bytearray]) -> None:
+def _replicated_services() -> list[str]:
+    """Return the names of the services in amf.conf that have replicas."""
+    amf = load().amf
+    services = amf.named("service") if amf else ()
+    return [one.name for one in services if any(item.key in REPLICAS for item in one.items)]
+
+
+def restored_file(name: str, own: bytes, saved: bytes, replicated: Sequence[str]) -> bytes:
+    """Return what replaces the node's `own` version of one of SMALL_FILES, or b"" if it stays."""
+    if name == LOCK_NUMBERS:  # fencing tokens must never decrease
+        return max(saved, own, key=lambda one: int.from_bytes(one, "little"))
+    return restored_attributes(own, saved, replicated, time.time_ns()) if name == ATTRIBUTES_FILE else saved
+
+
+def _store_small_files(entries: Mapping[bytes, bytes | bytearray], replicated: Sequence[str]) -> None:
     """Write the backup's SMALL_FILES to the current directory."""
     failures: list[str] = []
     files = StoredFiles(failures.append)
     for name in SMALL_FILES:
-        content = bytes(entries.get(FILE_PREFIX + name.encode(), b""))
-        if name == LOCK_NUMBERS:  # fencing tokens must never decrease
-            content = max(content, files.load(name), key=lambda one: int.from_bytes(one, "little"))
-        if content:
+        saved = bytes(entries.get(FILE_PREFIX + name.encode(), b""))
+        if content := restored_file(name, files.load(name), saved, replicated):
             files.store(name, content)
     files.close()
     if failures:

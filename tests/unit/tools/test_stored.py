@@ -11,6 +11,13 @@ from aisexec.services.data.kv import records
 from aisexec.services.data.kv.store import Stamp, Store
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.writer import VIEW
+from aisexec.services.failover.amf.table.attributes import (
+    Attribute,
+    AttributeKey,
+    Attributes,
+    pack_persistent,
+    unpack_attributes,
+)
 from aisexec_ipc.kv import REVISION_JUMP
 from aisexec_ipc.kv_codec import pack_entry
 from aisexec_tools.common import stored
@@ -124,3 +131,32 @@ def test_an_unreadable_store_is_not_restored(tmp_path, monkeypatch, capsys, head
     assert state.main(["restore", file]) == 1
     assert "lacks a readable key-value store" in capsys.readouterr().err
     assert [one.name for one in tmp_path.iterdir()] == ["backup"]
+
+
+@pytest.mark.parametrize("has_record", [False, True])
+def test_restore_takes_no_word_about_replicas_from_the_backup(tmp_path, monkeypatch, has_record):
+    """A backup of release 1.4.0 has only the agent's attributes, and a later one also the record."""
+    record = AttributeKey(0, "aisexec-replicas-db", True)
+    status = AttributeKey(2, "db.pgsql-data-status", True)
+    saved = Attributes({status: Attribute("LATEST", 5)})
+    saved |= {record: Attribute("[2, [2], [2], false]", 5)} if has_record else {}
+    entries = {**read_backup(str(OLD)), b"file/amf_attributes": pack_persistent(saved)}
+    (tmp_path / "backup").write_bytes(b"".join(pack_backup(entries, 1)))
+    (tmp_path / "corosync.conf").write_text("totem {\n version: 2\n}\n")
+    monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(tmp_path / "corosync.conf"))
+    monkeypatch.chdir(tmp_path)
+
+    def restored(name, service, own=b""):
+        (tmp_path / "amf.conf").write_text(f"service db {{\n agent = ocf:heartbeat:pgsql\n {service}\n}}\n")
+        (tmp_path / name).mkdir()
+        if own:
+            (tmp_path / name / "amf_attributes").write_bytes(own)
+        monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path / name))
+        assert len(stored.restore(str(tmp_path / "backup"))) == 2
+        return unpack_attributes((tmp_path / name / "amf_attributes").read_bytes())
+
+    new = restored("new", "standby = all")
+    assert {key: one.value for key, one in new.items()} == {record: "[0, [], [], false]"}
+    own = Attributes({record: Attribute("[1, [1], [1], false]", 9), status: Attribute("DISCONNECT", 9)})
+    assert restored("old", "standby = all", pack_persistent(own)) == own
+    assert has_record or restored("without replicas", "") == saved

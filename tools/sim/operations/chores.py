@@ -13,7 +13,6 @@ from aisexec.config.types.options import COROSYNC_CONF
 from aisexec.journal.backup import NUMBER, pack_backup
 from aisexec.journal.recovery import recover
 from aisexec.services.data.kv.records import HEAD_KEY
-from aisexec.services.data.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec_tools.common import stored
 from aisexec_tools.sim.operations import files
 from aisexec_tools.sim.operations.logbook import Risk
@@ -150,8 +149,10 @@ class Chores:
                 with self._terminal.clock():
                     restored[HEAD_KEY] = stored._advanced(bytes(restored[HEAD_KEY]))
             node.disk.replace_journal(NUMBER, b"".join(pack_backup(restored, site.random.getrandbits(64))))
-            for name, content in small_files.items():
-                if content and not (name == LOCK_NUMBERS and node.disk.load(name)):
+            for name, saved in small_files.items():
+                with self._terminal.clock():
+                    content = stored.restored_file(name, node.disk.load(name), saved, ())
+                if content:
                     node.disk.store(name, content)
             site.wait(NOTICED_AFTER)
         for node in nodes:

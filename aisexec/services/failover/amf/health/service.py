@@ -40,6 +40,7 @@ from aisexec_ipc.steps import (
 )
 
 NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
+UNDECIDED: Final = "No replica is promoted, because after a restore it is unknown which has the newest data."
 
 ADVISED_MAX: Final = 8
 """The most nodes in one service's advice. A page has many services, and must fit into one response."""
@@ -53,6 +54,15 @@ def service_health(view: View, instance: Instance) -> ServiceHealth:
 def see_why(service: str) -> Advice:
     """Return the advice to ask for the details about a service."""
     return look("service", "why", service)
+
+
+def _choose_replica(group: Group, units: Iterable[Unit]) -> Advice:
+    """Return the advice to promote whichever of these units has the newest data."""
+    advice, promote = NO_ADVICE, ("service", "promote", group.label)
+    for node in (unit.node for unit in units):
+        given = Condition(Fact.NEWEST, (node,))
+        advice |= Advice.of(aisctl(*promote, node, "--accept-data-loss", given=given, risky=True))
+    return advice
 
 
 def _seconds(nanoseconds: Iterable[int]) -> float | None:
@@ -345,6 +355,8 @@ class _Service:
             return None
         record = table.replica_record(group)
         usable = [unit for unit in self.present if table.is_in_service(unit)]
+        if not record.current and usable:
+            return Verdict(Health.FAILED, UNDECIDED, _choose_replica(group, usable))
         if not table.is_record_certain(group):
             awaited = record.contenders - table.present or table.nodes_of(group) - table.present
         else:

@@ -77,8 +77,14 @@ class ReplicaRecord(NamedTuple):
         The new version must exceed those of records that this partition has never seen, so it is derived from
         the clock.
         """
-        version = max(_next_epoch(self.version), time // 10**9 * EPOCH)
+        version = max(_next_epoch(self.version), _epoch_at(time))
         return ReplicaRecord(version, 0, frozenset({nodeid}), frozenset({nodeid}), forced=True)
+
+    @staticmethod
+    def undecided(time: int) -> ReplicaRecord:
+        """Return a record in which no replica is current, and which outranks all that are older than `time`.
+        """
+        return ReplicaRecord(_epoch_at(time), 0, frozenset(), frozenset())
 
     @property
     def text(self) -> str:
@@ -88,6 +94,10 @@ class ReplicaRecord(NamedTuple):
 
 def _next_epoch(version: int) -> int:
     return (version // EPOCH + 1) * EPOCH
+
+
+def _epoch_at(time: int) -> int:
+    return time // 10**9 * EPOCH
 
 
 def record_key(group: Group) -> AttributeKey:
