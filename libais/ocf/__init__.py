@@ -1,7 +1,8 @@
 """Replacements for the Pacemaker commands that OCF resource agents call.
 
 The directory `bin` comes first on an agent's PATH.  Only the commands and options that agents use exist.
-It also has aisexec's own resource agent for DLM, and the fence agent that dlm_controld calls.
+It also has aisexec's own resource agent for DLM, the fence agent that dlm_controld calls, and the two scripts
+of docs/operating/postgresql.md.
 """
 
 

@@ -11,7 +11,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -31,6 +31,7 @@ from tests.harness.wait import wait_until
 FAILOVERS = int(os.environ.get("AISEXEC_FAILOVERS", "2"))
 AGENT = Path("/usr/lib/ocf/resource.d/heartbeat/pgsql")
 PAGE = ROOT / "docs/operating/postgresql.md"
+COPIED = Path(__file__).with_name("copied")
 
 pytestmark = [
     pytest.mark.skipif(not (PROGRAMS / "postgres").exists(), reason="PostgreSQL is not installed"),
@@ -39,39 +40,39 @@ pytestmark = [
 ]
 
 
-def examples(nodes: list[str]) -> list[str]:
-    """Return the page's code blocks, adapted to the test network and these nodes."""
-    found = re.findall(r"(?:^    .*\n|^\n(?=    ))+", PAGE.read_text(), re.M)
-    texts = [re.sub("^    ", "", text, flags=re.M).strip() + "\n" for text in found]
-    return [
+def adapted(text: str, nodes: list[str]) -> str:
+    """Return a text of the manual, adapted to the test network and these nodes."""
+    return (
         text.replace("192.0.2.11", VIRTUAL)
         .replace("alpha beta", " ".join(nodes))
         .replace("/usr/lib/postgresql/15/bin", str(PROGRAMS))
         .replace("scram-sha-256", "trust")
-        for text in texts
-    ]
+    )
 
 
-def with_scripts(page: list[str], directory: Path) -> str:
-    """Write the page's scripts to a directory, and return its amf.conf with their paths."""
-    service = page[0]
-    for name, script in zip(("follow-primary", "pg_ctl"), page[1:3], strict=True):
-        program = directory / name
-        program.write_text(script)
-        program.chmod(0o755)
-        service = service.replace(f"/etc/corosync/{name}", str(program))
-    return service
+def examples(nodes: list[str]) -> list[str]:
+    """Return the page's code blocks: amf.conf, the lines for postgresql.conf and pg_hba.conf, and more."""
+    found = re.findall(r"(?:^    .*\n|^\n(?=    ))+", PAGE.read_text(), re.M)
+    return [adapted(re.sub("^    ", "", text, flags=re.M).strip() + "\n", nodes) for text in found]
+
+
+def copied_recipe(nodes: list[str], directory: Path) -> str:
+    """Write the scripts of release 1.5.0's page to a directory, and return its amf.conf with their paths."""
+    for name in ("follow-primary", "pg_ctl"):
+        (directory / name).write_text(adapted((COPIED / f"{name}.txt").read_text(), nodes))
+        (directory / name).chmod(0o755)
+    return adapted((COPIED / "amf.conf").read_text(), nodes).replace("/etc/corosync", str(directory))
 
 
 class Replicas:
     """A cluster in which each node has its own disk at /srv/pg."""
 
-    def __init__(self, mix: str, directory: Path, settings: Settings) -> None:
+    def __init__(self, mix: str, directory: Path, settings: Settings, *, is_copied: bool = False) -> None:
         self.cluster = Cluster(mix, directory / "cluster", settings)
         nodes = self.cluster.nodes
         names = [f"node{nodeid}" for nodeid in nodes]
-        page = examples(names)
-        service, (keys, access) = with_scripts(page, directory), page[3:5]
+        service, keys, access, *_ = examples(names)
+        self.service = service = copied_recipe(names, directory) if is_copied else service
         first = directory / "data"
         for nodeid, node in nodes.items():
             (node.directory / "amf.conf").write_text(service)
@@ -202,10 +203,11 @@ def test_no_row_is_lost_in_two_power_losses(directory: Path, order: str) -> None
 class Pair(Replicas):
     """Two nodes with a fence device, and a client."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, is_copied: bool = False) -> None:
         need("aa")
         self.fence = Fence(directory)
-        super().__init__("aa", directory, Settings(quorum={"two_node": 1}, extra=self.fence.section))
+        settings = Settings(quorum={"two_node": 1}, extra=self.fence.section)
+        super().__init__("aa", directory, settings, is_copied=is_copied)
 
     def start(self) -> tuple[Node, Node]:
         """Wait for an acknowledged row and a synchronous replica. Return the primary and the replica."""
@@ -234,6 +236,28 @@ class Pair(Replicas):
             finally:
                 pgbench.kill()
 
+    def is_synchronous(self) -> bool:
+        return self.writer.ask("select sync_state from pg_stat_replication") == "sync\n"
+
+    def copies(self) -> list[Path]:
+        nodes = self.cluster.nodes.values()
+        return [one for node in nodes for one in node.directory.glob("disk/data.saved-*")]
+
+    def restarted_by(self, act: Callable[[], object]) -> None:
+        """Keep writing until a server that was started after the act has acknowledged a row."""
+        question = "select pg_postmaster_start_time()"
+        before = self.writer.ask(question)
+        wait_until(self.writer.write, TIMEOUT, self.logs)
+        self.writer.outage = 0.0
+        act()
+
+        def is_served() -> bool:
+            is_new = self.writer.ask(question) not in (None, before)
+            return self.writer.write() and is_new
+
+        wait_until(is_served, 3 * TIMEOUT, self.logs)
+        print(f"seconds without the database: {self.writer.outage:.1f}", file=sys.stderr)
+
     def wait_for_writes_on(self, node: Node) -> None:
         """Keep writing until the node has acknowledged a row, and check that no row is lost."""
 
@@ -250,7 +274,8 @@ class Pair(Replicas):
 @pytest.mark.parametrize("hung", ["everything", "postmaster"])
 def test_hung_primary_is_replaced_without_waiting_for_demote_or_stop(directory: Path, hung: str) -> None:
     """The outage is only printed, because a busy machine stretches it. Its waits are bounded instead."""
-    waits = re.findall(r"(?:every = |check_timeout = |stop_escalate=|--timeout=)(\d+)", PAGE.read_text())
+    texts = PAGE.read_text() + (ROOT / "libais/ocf/bin/aisexec-pg_ctl").read_text()
+    waits = re.findall(r"(?:every = |check_timeout = |stop_escalate=|--timeout=)(\d+)", texts)
     assert len(waits) == 4
     assert sum(map(int, waits)) <= 25, "that leaves 20 of the page's 45 seconds for the agent's actions"
     env = Pair(directory)
@@ -304,6 +329,59 @@ def test_database_leaves_a_full_disk(directory: Path) -> None:
         assert "/srv/pg has 0M free, less than 1G" in amf(replica, "why", "db")
         command("mount", "-o", "remount,size=2G", str(disk))
         wait_until(env.can_take_over, 5 * TIMEOUT, env.logs)
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("scripts", ["shipped", "copied"])
+def test_restart_and_changed_agent_line_pause_writes_briefly(directory: Path, scripts: str) -> None:
+    env = Pair(directory, is_copied=scripts == "copied")
+    with env.cluster:
+        primary, _ = env.start()
+
+        def change() -> None:
+            for node in env.cluster.nodes.values():
+                changed = env.service.replace("stop_escalate=8", "stop_escalate=7")
+                (node.directory / "amf.conf").write_text(changed)
+            primary.run([sys.executable, "-m", "aisexec_tools.corosync.cfgtool", "-R"])
+
+        for act in (lambda: aisctl(primary, "service", "restart", "db", "--no-wait"), change):
+            env.restarted_by(act)
+            assert env.writer.outage < 20, env.logs()
+            assert primary_of(env.cluster) is primary
+            wait_until(env.can_take_over, 3 * TIMEOUT, env.logs)
+        assert not env.writer.lost()
+        assert scripts == "copied" or not env.copies()
+
+
+@pytest.mark.timeout(400)
+def test_only_diverged_data_is_copied_and_the_status_names_the_copy(directory: Path) -> None:
+    env = Pair(directory)
+    with env.cluster as cluster:
+        primary, replica = env.start()
+
+        def cycle(node: Node, other: Node) -> None:
+            lose_power(cluster, node)
+            env.wait_for_writes_on(other)
+            switch_on(cluster, node)
+            cluster.wait_formed()
+            wait_until(lambda: env.is_synchronous() and env.can_take_over(), 3 * TIMEOUT, env.logs)
+
+        cycle(replica, primary)
+        assert not env.copies()
+        # While the replica is cut off from it, the primary writes a row that it never acknowledges.
+        sender = env.writer.ask("select pid from pg_stat_replication")
+        assert sender
+        os.kill(int(sender), signal.SIGSTOP)
+        assert env.writer.ask("set synchronous_commit = local; insert into numbers values (-1)") is not None
+        cycle(primary, replica)
+        (saved,) = env.copies()
+        assert saved.is_relative_to(primary.directory)
+        assert f"/srv/pg/{saved.name}" in aisctl(replica, "service", "why", "db")
+
+
+def aisctl(node: Node, *words: str) -> str:
+    """Return the output of an aisctl command, which must succeed."""
+    return node.run([sys.executable, "-m", "aisexec_tools.aisctl", *words], 3 * TIMEOUT)
 
 
 def amf(node: Node, *words: str) -> str:

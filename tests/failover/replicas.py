@@ -12,7 +12,7 @@ from pathlib import Path
 from aisexec_tools.lab import command
 from tests.drop_in.cluster import ClusterNode
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer
-from tests.drop_in.test_replica import examples, with_scripts
+from tests.drop_in.test_replica import copied_recipe, examples
 from tests.failover.pair import GROUP, VIRTUAL, Ours, Pacemakers, Pair
 from tests.failover.rows import SHORT, Row
 from tests.harness.answers import Answer
@@ -31,7 +31,8 @@ class Replicated(Pair):
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
-        self._page = examples([node.name for node in self.cluster.nodes.values()])
+        self._names = [node.name for node in self.cluster.nodes.values()]
+        self._page = examples(self._names)
         image = self._disk(directory / "disk")
         for node in self.cluster.nodes.values():
             command("cp", "--sparse=always", str(image), str(node.machine.directory / "disk"))
@@ -41,7 +42,7 @@ class Replicated(Pair):
 
     def _disk(self, image: Path) -> Path:
         """Create a disk image that holds a new database."""
-        _, _, _, keys, access, *_ = self._page
+        _, keys, access, *_ = self._page
         with image.open("wb") as file:
             file.truncate(SIZE)
         command("mkfs.ext4", "-q", str(image))
@@ -118,7 +119,7 @@ class OurReplicas(Replicated, Ours):
 
     @property
     def services(self) -> str:
-        return with_scripts(self._page, self.directory).replace("/srv/pg 1G", "/srv/pg 64M")
+        return self._page[0].replace("/srv/pg 1G", "/srv/pg 64M")
 
     def is_ready(self) -> bool:
         return super().is_ready() and self.follows(OUR_ATTRIBUTE, "db.pgsql")
@@ -177,7 +178,7 @@ class PacemakerReplicas(Replicated, Pacemakers):
 
     @property
     def resources(self) -> str:  # type: ignore[override]
-        service = with_scripts(self._page, self.directory).replace("\\\n", " ")
+        service = copied_recipe(self._names, self.directory).replace("\\\n", " ")
         line = next(line for line in service.splitlines() if "agent =" in line)
         words = shlex.split(line.partition("pgsql ")[2])
         pairs = (word.partition("=") for word in words)

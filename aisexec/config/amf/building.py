@@ -67,9 +67,14 @@ class Builder:
                 return self.nodes.setdefault(found.name, found)
         if self._unlisted is not None:
             return self._unlisted_node(self._unlisted(name), name, where)
-        known = [node.name or node.address for node in self._listed]
-        self.problems.error(where, f"there is no node {name!r} in the nodelist", suggest(name, known))
+        what = f"there is no node {name!r} in the nodelist"
+        self.problems.error(where, what, suggest(name, self.listed_names))
         return None
+
+    @property
+    def listed_names(self) -> list[str]:
+        """The names of all nodes of the nodelist."""
+        return [node.name or node.address for node in self._listed]
 
     def _unlisted_node(self, node: ListedNode | None, name: str, where: Where) -> Node | None:
         if node is None:

@@ -9,7 +9,7 @@ from aisexec.config.amf.grammar import Item
 from aisexec.config.amf.pacemaker_only import check_agent, check_drbd
 from aisexec.config.amf.parameters import can_be_promoted, read_parameters
 from aisexec.config.amf.steps import Step
-from aisexec.config.types.cluster import META, Component, Kind
+from aisexec.config.types.cluster import META, NODE_LIST, SHIPPED_SCRIPTS, Component, Kind, Node
 
 
 def check_on_this_node(step: Step, component: Component, builder: Builder, *, follows_agent: bool) -> None:
@@ -21,7 +21,7 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
         (step.lines.get("prepare"), component.prepare),
     )
     for item, command in commands:
-        if item is not None and item.key != "unit" and command:
+        if item is not None and item.key != "unit" and command and not _is_shipped(item, component):
             _object(item, machine.command_problem(command[0]), "install it", builder)
     if component.is_dlm and any(not name.startswith(META) for name, _ in component.env):
         _warn(step.item, "dlm has no parameters", "put dlm_controld's options in /etc/dlm/dlm.conf", builder)
@@ -55,6 +55,23 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
+
+
+def _is_shipped(item: Item, component: Component) -> bool:
+    return item.key == "prepare" and component.kind is Kind.AGENT and component.prepare[0] in SHIPPED_SCRIPTS
+
+
+def check_node_list(item: Item, component: Component, nodes: Sequence[Node], builder: Builder) -> None:
+    """Object to a `node_list` that names an unknown node, or lacks one of the service's `nodes`."""
+    value = dict(component.env).get(NODE_LIST)
+    if value is None or not component.takes_node_list or not builder.has_nodelist:
+        return
+    listed, write = value.lower().split(), "remove node_list, which defaults to the nodes of the service"
+    known = {name.lower() for name in builder.listed_names}
+    for name in (one for one in listed if one not in known):
+        _object(item, f"node_list names {name!r}, which is not a node of the cluster", write, builder)
+    for name in (node.name for node in nodes if node.name.lower() not in listed):
+        _object(item, f"node_list lacks {name}, whose replica could never take over", write, builder)
 
 
 def check_addresses(item: Item, components: Sequence[Component], builder: Builder) -> None:
@@ -105,6 +122,8 @@ def _check_parameters(item: Item, component: Component, builder: Builder) -> Non
     agent = component.instantiate[0].rpartition("/")[2]
     for name in sorted(given - known.keys()) if known else ():
         _warn(item, f"{agent} has no parameter {name!r}", suggest(name, known), builder)
+    if component.takes_node_list:
+        given.add("node_list")
     for name, parameter in known.items():
         if parameter.required and not {name, parameter.formerly} & given:
             _warn(item, f"{agent} needs parameter {name!r}", f"write {name}=...", builder)

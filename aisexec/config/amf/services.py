@@ -15,7 +15,12 @@ from aisexec.config.amf.failures import FAILURE_KEYS, with_failure_options
 from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.hooks import HOOK_KEYS, hooks_of
-from aisexec.config.amf.local_checks import check_addresses, check_command, check_on_this_node
+from aisexec.config.amf.local_checks import (
+    check_addresses,
+    check_command,
+    check_node_list,
+    check_on_this_node,
+)
 from aisexec.config.amf.node_checks import node_checks_of
 from aisexec.config.amf.placement import PLACEMENT_KEYS, SEPARATIONS, flag, with_placement
 from aisexec.config.amf.standby import arranged, replicas
@@ -43,7 +48,7 @@ def add_service(block: Block, builder: Builder) -> None:
     nodes = _nodes(items.get("nodes"), block.where, builder)
     copies = _copies(items.get("copies"), builder)
     is_here = any(node.nodeid == builder.here for node in nodes)
-    steps = _components(block, builder, is_here=is_here)
+    steps = _components(block, nodes, builder, is_here=is_here)
     if not steps or not nodes:
         return
     if "cleanup" in items:
@@ -178,7 +183,7 @@ def _shared(
     return found
 
 
-def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[Component]]:
+def _components(block: Block, nodes: list[Node], builder: Builder, *, is_here: bool) -> list[list[Component]]:
     """Return the components of each step in start order, or [] if a step is invalid."""
     steps = steps_of(block, builder)
     if not steps:
@@ -187,6 +192,8 @@ def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[C
     found = [components_of(step, builder) for step in steps]
     if not all(found):
         return []
+    for step, made in zip(steps, found, strict=True):
+        check_node_list(step.item, made[0], nodes, builder)
     for place, step in enumerate(steps) if is_here else ():
         follows_agent = any(made[0].kind is Kind.AGENT for made in found[:place])
         check_on_this_node(step, found[place][0], builder, follows_agent=follows_agent)

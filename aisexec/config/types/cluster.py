@@ -15,6 +15,13 @@ from typing import Final, NamedTuple
 DLM_AGENT: Final = "/usr/lib/ocf/resource.d/aisexec/dlm"
 """The name of ocf:aisexec:dlm in commands. It is the same on all nodes, wherever aisexec is installed."""
 
+SHIPPED_SCRIPTS: Final = ("aisexec-follow-primary", "aisexec-pg_ctl")
+"""The scripts that an agent's parameter or `prepare` line can name, wherever aisexec is installed."""
+
+NODE_LIST: Final = "OCF_RESKEY_node_list"
+NODE_LIST_AGENTS: Final = ("/heartbeat/pgsql", "/heartbeat/mariadb")
+"""The agents whose parameter `node_list` must name all nodes that have a replica."""
+
 ALL: Final = 0
 """The value that means "no limit" for a number of copies or assignments."""
 
@@ -301,6 +308,11 @@ class Component:
         return replace(
             self, check=None, check_options=DEFAULT_CHECK_OPTIONS, timeouts=(), recovery=recovery, probes=True
         )
+
+    @property
+    def takes_node_list(self) -> bool:
+        """True if the component is a replica whose agent ignores the nodes that its `node_list` lacks."""
+        return self.promotes and self.instantiate[0].endswith(NODE_LIST_AGENTS)
 
     @property
     def is_dlm(self) -> bool:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from aisexec_tools.aisctl import membership, scripts
 from aisexec_tools.aisctl.main import main
 from aisexec_tools.aisctl.scripts import own_scripts
-from tests.harness.pages import ROOT, blocks
+from tests.harness.pages import ROOT
 
 NODES = "nodelist {\n node {\n nodeid: 1\n name: alpha\n ring0_addr: 192.0.2.1\n }\n}\n"
 
@@ -21,8 +21,8 @@ def script(path):
     return str(path)
 
 
-def test_command_names_and_copies_the_scripts_of_the_postgresql_page(tmp_path, monkeypatch, capsys):
-    page = next(iter(blocks([ROOT / "docs/operating/postgresql.md"]))).text
+def test_command_names_and_copies_the_scripts_of_the_earlier_postgresql_recipe(tmp_path, monkeypatch, capsys):
+    page = (ROOT / "tests/drop_in/copied/amf.conf").read_text()
     own = [script(tmp_path / name) for name in ("sbin/power-off", "pg_ctl", "follow-primary")]
     texts = {
         "corosync.conf": f"{NODES}amf {{\n    fence: {own[0]}\n}}\n",

@@ -260,7 +260,8 @@ class ReplicaKeeper:
         table, host = self._status.table, self._local.host
         is_recorded = table.guards_replicas(group) and self._advance(group)
         (host.recorded_primaries.add if is_recorded else host.recorded_primaries.discard)(group.number)
-        seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group)
+        primaries = [n for n, one in table.assignments[group.instances[0]].items() if one.role is ACTIVE]
+        seen = is_recorded, table.data_state(group, self._status.nodeid), table.has_primary(group), primaries
         if seen != self._seen.get(group.label):
             self._seen[group.label] = seen
             table.dirty_units.update(group.units)

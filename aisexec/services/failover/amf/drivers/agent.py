@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from aisexec.config.types.cluster import Check, Component, Group
+from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Check, Component, Group
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers import ocf, replicas
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
@@ -30,6 +30,23 @@ class AgentDriver(ProcessDriver):
         """A cache for `effective`: its three inputs and its result, by component name."""
         self.promoted = ""
         """The name of the component that is or might be in the promoted role, or an empty string."""
+        self.preparing_for: list[str] | None = None
+        """The primaries that the running `prepare` command was told of, or None if no such command runs."""
+
+    @property
+    def other_primaries(self) -> list[str]:
+        """The other nodes that are, or are about to become, a primary.
+
+        A primary that restarts in place is left out, because its `prepare` command would wait for itself.
+        """
+        unit = self._env.unit
+        active = replicas.nodes_with_role(self._env.host.table, unit, ACTIVE, confirmed=False)
+        return [node for node in active if node != unit.node]
+
+    @property
+    def prepares_in_vain(self) -> bool:
+        """True if a `prepare` command runs, and may be waiting for a primary that no longer exists."""
+        return bool(self.preparing_for) and set(self.other_primaries).isdisjoint(self.preparing_for or ())
 
     def effective(self, component: Component) -> Component:
         metadata, promoted = self._metadata.get(component.name, ""), component.name == self.promoted
@@ -165,16 +182,25 @@ class AgentDriver(ProcessDriver):
         # `keeps` makes the guard track the processes of that resource instead of killing them.
         return ocf.build_command(component, unit.node, action, variables, keeps=has_failed), timeout
 
+    def _prepare(self, component: Component) -> Steps:
+        self.preparing_for = self.other_primaries
+        try:
+            return (yield from super()._prepare(component))
+        finally:
+            self.preparing_for = None
+
     def _prepare_command(self, component: Component) -> Command:
-        unit, host = self._env.unit, self._env.host
-        active = replicas.nodes_with_role(host.table, unit, ACTIVE, confirmed=False)
         variables = {
-            **ocf.base_variables(component, unit.node),
-            **host.context.machine.agent_environment,
-            **super()._prepare_command(component).env,
-            "SA_AMF_ACTIVE_NODE": " ".join(active),
+            **ocf.base_variables(component, self._env.unit.node),
+            **super()._prepare_command(self._with_variables(component)).env,
+            "SA_AMF_ACTIVE_NODE": " ".join(self.other_primaries),
         }
-        return Command(component.prepare, variables, keeps=False)
+        return Command(tuple(map(self._located, component.prepare)), variables, keeps=False)
+
+    def _located(self, word: str) -> str:
+        """Return the path on this node if the word names a shipped script, and otherwise the word."""
+        directory = self._env.host.context.machine.agent_environment.get("HA_SBIN_DIR")
+        return f"{directory}/{word}" if directory and word in SHIPPED_SCRIPTS else word
 
     def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
         """Run an action and return the `Ran` event."""
@@ -206,7 +232,9 @@ class AgentDriver(ProcessDriver):
         host, component = self._env.host, self.effective(component)
         shared = host.context.machine.agent_environment
         clone = replicas.clone_variables(self._group, self._env.unit, component)
-        return replace(component, env=(*shared.items(), *clone.items(), *component.env))
+        nodes = replicas.default_node_list(host.table, self._env.unit, component)
+        own = ((name, self._located(value)) for name, value in component.env)
+        return replace(component, env=(*shared.items(), *clone.items(), *nodes.items(), *own))
 
     def _notify_timeout(self, component: Component) -> float:
         """Return the timeout of the agent's notify action, or 0 if it has no such action."""

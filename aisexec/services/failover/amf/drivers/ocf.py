@@ -114,8 +114,11 @@ def with_notification(stop: Command, variables: Mapping[str, str]) -> Command:
 
 
 def component_of(command: Command) -> str:
-    """Return the name of the component whose agent a command belongs to, or "" for any other command."""
-    return command.env.get("SA_AMF_COMPONENT_NAME", "") if "OCF_RESOURCE_INSTANCE" in command.env else ""
+    """Return the name of the component if the command is an action of its agent, and otherwise "".
+
+    A `prepare` command has the agent's variables, but names no action.
+    """
+    return command.env.get("SA_AMF_COMPONENT_NAME", "") if f"{META}name" in command.env else ""
 
 
 def base_variables(component: Component, node: str) -> dict[str, str]:

@@ -15,6 +15,8 @@ from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, descr
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 from aisexec.services.failover.amf.drivers.systemd import is_inconclusive
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.totem.types import LOG_WARNING
 
 NO_OPERATION: Final = ("true",)
 """A command that does nothing. It is run only to register the accompanying stop command with the guard."""
@@ -113,7 +115,11 @@ class ProcessDriver:
             return ""
         timeout = self.effective(component).times.instantiate
         result = yield from self._env.run(component, self._prepare_command(component), timeout)
-        return _problem(component.prepare, result)
+        if problem := _problem(component.prepare, result):
+            problem += f" after {timeout:g} s, the step's `start` timeout" if result.timed_out else ""
+            text = f"Cannot prepare {resource_name(component.name)}: {problem}"
+            self._env.host.context.log(LOG_WARNING, text)
+        return problem
 
     def _prepare_command(self, component: Component) -> Command:
         return self._command(component, component.prepare)

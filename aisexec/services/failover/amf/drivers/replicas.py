@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from aisexec.config.types.cluster import META, Component, Group, Unit
+from aisexec.config.types.cluster import META, NODE_LIST, Component, Group, Unit
 from aisexec.services.failover.amf.messages import AGENT_OPERATIONS, NotifyAgents
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.services.failover.amf.table.state import Table
@@ -47,6 +47,17 @@ def clone_variables(group: Group, unit: Unit, component: Component) -> dict[str,
         variables |= {"promotable": "true", "promoted_max": str(active), "master_max": str(active)}
         variables |= {"promoted_node_max": "1", "master_node_max": "1"}
     return {f"{META}{name}": value for name, value in variables.items()}
+
+
+def default_node_list(table: Table, unit: Unit, component: Component) -> dict[str, str]:
+    """Return the variable that gives an agent the service's nodes, unless amf.conf sets its `node_list`.
+
+    The list is not part of the component's definition, so a new node restarts nothing.
+    """
+    if not component.takes_node_list:
+        return {}
+    units = table.cluster.groups[unit.group].units
+    return {NODE_LIST: " ".join(table.cluster.units[number].node for number in units)}
 
 
 def action_variables(table: Table, unit: Unit, component: Component, action: str) -> dict[str, str]:

@@ -422,10 +422,15 @@ class LocalUnit:
         """Return True if a start in progress should continue, and False if it should be cancelled.
 
         An OCF agent's `start` action is never cancelled once it has begun. The `stop` action that would
-        follow might not find the half-started resource, and would then leave it running.
+        follow might not find the half-started resource, and would then leave it running. The `prepare`
+        command before it is cancelled as well if its primary has gone or its step has changed.
         """
         if component.kind is Kind.AGENT and component.name in self.running:
-            return True
+            if self.agent.preparing_for is None:
+                return True
+            is_changed = all(one.setup != component.setup for one in self.config.components)
+            if is_changed or self.agent.prepares_in_vain:
+                return False
         earlier = self.components[: self.components.index(component)] if self.config.in_order else ()
         return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
 

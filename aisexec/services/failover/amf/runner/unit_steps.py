@@ -98,15 +98,20 @@ class UnitSteps:
             unit.neighbours.on_systemd_start(component.systemd_unit)
         driver = unit.drivers[component.kind]
         unit.takes_over_stray = unit.neighbours.strays.forget(name)
+        is_cancelled = False
         try:
             if unit.takes_over_stray:
                 yield from driver.take_over(component)
             problem = yield from driver.start(component)
         except StartCancelled:
-            return
+            is_cancelled = True
         finally:
             unit.takes_over_stray = False
             unit.enter(Activity.IDLE)
+        if is_cancelled:
+            if component.kind is Kind.AGENT:  # it may be wanted again at once, but has only been prepared
+                yield from self.stop(component)
+            return
         if not problem:
             unit.escalation.started_at[name] = self._now
             self._keep_across_restart(component)

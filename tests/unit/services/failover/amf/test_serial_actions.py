@@ -15,7 +15,7 @@ class Bench:
         self.actions = SerialActions(self.guard, self.events.append)
 
     def act(self, number, action, component="db"):
-        env = {"SA_AMF_COMPONENT_NAME": component, "OCF_RESOURCE_INSTANCE": component}
+        env = {"SA_AMF_COMPONENT_NAME": component, "OCF_RESKEY_CRM_meta_name": action}
         self.actions.run(number, component, Command(("agent", action), env), 1.0)
 
     @property
