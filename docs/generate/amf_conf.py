@@ -25,6 +25,7 @@ from aisexec.config.types.cluster import (
     NodeCheck,
     Redundancy,
 )
+from aisexec.services.failover.amf.drivers.systemd import UNLIMITED_START_TIMEOUT
 from aisexec_tools.monitoring.exporter.document import page_with
 
 PAGE: Final = Path(__file__).parents[1] / "reference" / "amf-conf.md"
@@ -78,7 +79,9 @@ OPTIONS: Final = {
     "check_user": Key("NAME[:GROUP]", "Runs the check as this user.", "the step's user"),
     "start": Key(
         "DURATION",
-        "Sets the start timeout.",
+        "Sets the start timeout. A `unit` gets its own `TimeoutStartSec` if that is longer than the default,"
+        f" or {UNLIMITED_START_TIMEOUT / 60:g} min if it has no limit. A value that equals the default does"
+        " not prevent that.",
         f"{DEFAULT_TIMES.instantiate:g} s, or {MOUNT_TIMES.instantiate:g} s for a mount. {_AGENT_TIME}",
     ),
     "stop": Key(

@@ -21,6 +21,8 @@ class Unit(Thing):
     """A unit. It belongs to the component that has started it last."""
 
     start_time = stop_time = 0.0
+    start_timeout = ""
+    """TimeoutStartUSec as systemctl shows it. The fake does not enforce it."""
     has_processes = True
     """False for a unit such as nfs-server, which only its ExecStop stops."""
     restarts = False
@@ -128,6 +130,7 @@ class Systemd:
             "ActiveState": unit.state,
             "LoadState": "not-found" if name in self.missing else "loaded",
             "Type": "simple" if unit.has_processes else "oneshot",
+            "TimeoutStartUSec": unit.start_timeout,
             "Job": "7" if unit.job else "",
             "MainPID": "100" if unit.main else "0",
             "Slice": SLICE,

@@ -73,7 +73,8 @@ class AgentDriver(ProcessDriver):
             command = self.stop_remains_command(component, times.terminate, keeps=True)
             stopped = yield from self._env.run(component, command, times.terminate)
             if stopped.status:
-                return f"a previous instance cannot be stopped: {ocf.describe_result(stopped)}"
+                problem = self._describe(stopped, "stop", times.terminate, "stop")
+                return f"a previous instance cannot be stopped: {problem}"
         if probe.status in may_stay and component.prepare:
             yield from self.take_over(component)
         if problem := (yield from self._prepare(component)):
@@ -81,7 +82,7 @@ class AgentDriver(ProcessDriver):
         yield from self._notify_before(component, "start")
         started = yield from self._act(component, Action("start", times.instantiate), keeps=True)
         if started.status:
-            return ocf.describe_result(started)
+            return self._describe(started, "start", times.instantiate, "start")
         self._notify_after(component, "start")
         problem = yield from self.check_now(component)
         for _ in range(component.check_options.rise - 1):
@@ -125,7 +126,7 @@ class AgentDriver(ProcessDriver):
         yield from self._notify_before(component, operation)
         result = yield from self._act(component, Action(operation, timeout), keeps=True)
         if result.status:
-            return ocf.describe_result(result)
+            return self._describe(result, operation, timeout, "timeouts")
         self._notify_after(component, operation)
         if operation == "promote":
             return ""
@@ -139,7 +140,9 @@ class AgentDriver(ProcessDriver):
 
     def check_problem(self, component: Component, result: Ran) -> str:
         expected = ocf.PROMOTED if component.name == self.promoted else ocf.RUNNING
-        return "" if result.status in expected else f"failed: {ocf.describe_result(result)}"
+        if result.status in expected:
+            return ""
+        return "failed: " + self._check_timeout(component, ocf.describe_result(result), "action monitor")
 
     def check_now(self, component: Component) -> Steps:
         check = self._monitor(component)
@@ -205,6 +208,9 @@ class AgentDriver(ProcessDriver):
     def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
         """Run an action and return the `Ran` event."""
         return self._env.run(component, self.action_command(component, action, keeps=keeps), action.timeout)
+
+    def _describe(self, result: Ran, action: str, timeout: float, key: str) -> str:
+        return self._env.explain_timeout(ocf.describe_result(result), f"action {action}", timeout, key)
 
     def _probe(self, component: Component) -> Steps:
         return self._act(component, Action("monitor", self._monitor(component).duration))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Component, Recovery, Unit, is_service_block
 from aisexec.services.base.programs import Command, Programs, StopPlan
@@ -15,6 +16,9 @@ from aisexec.services.failover.amf.drivers.registry import Registry
 from aisexec.services.failover.amf.messages import Send
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import AmfNotice
+
+_TIMEOUT: Final = re.compile(r".*(timed out|has not stopped)")
+"""Matches the words in which the guard reports that an action has reached its timeout."""
 
 
 class Mode(Enum):
@@ -102,6 +106,21 @@ class UnitEnvironment:
     def is_service_block(self) -> bool:
         """True if the unit belongs to a `service` block, and False for the OpenAIS formats."""
         return is_service_block(self.host.table.cluster.groups[self.unit.group], self.unit)
+
+    def describe_limit(self, seconds: float, key: str) -> str:
+        """Return a timeout with the key that sets it. The OpenAIS formats have other keys."""
+        return f"{seconds:g} s ('{key}' in amf.conf)" if self.is_service_block else f"{seconds:g} s"
+
+    def explain_timeout(self, problem: str, action: str, seconds: float, key: str) -> str:
+        """Return a problem, with the action, the time and the key added if the problem is a timeout.
+
+        What follows the first colon is a command's output, which may speak of timeouts of its own.
+        """
+        head, _, output = problem.partition(": ")
+        if (timeout := _TIMEOUT.match(head)) is None:
+            return problem
+        text = f"{timeout[0]}: {action} took more than {self.describe_limit(seconds, key)}"
+        return f"{text}: {output}" if output else text
 
     def plan_stop(self, plan: StopPlan) -> None:
         """Send the guard a component's stop plan, unless the guard has the same one."""

@@ -50,4 +50,4 @@ class MountDriver(ProcessDriver):
         self._env.host.programs.unmount(number, component.name, directory, timeout)
         problem = (yield).problem
         self._env.host.dispatcher.cancel(number)
-        return problem
+        return self._env.explain_timeout(problem, "the stop", timeout, "stop")

@@ -14,7 +14,11 @@ from aisexec.config.types.wrappers import UNLESS_MISSING
 from aisexec.services.base.programs import DECLARED_TIMEOUT, Command, Ran, describe_failure
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
-from aisexec.services.failover.amf.drivers.systemd import is_inconclusive
+from aisexec.services.failover.amf.drivers.systemd import (
+    is_inconclusive,
+    is_systemd_check,
+    with_start_timeout,
+)
 from aisexec.services.failover.amf.names import resource_name
 from aisexec.totem.types import LOG_WARNING
 
@@ -47,10 +51,13 @@ class ProcessDriver:
 
     def start(self, component: Component) -> Steps:
         """Start a component, and wait until it has registered and passed its check, where those apply."""
-        problem = (yield from self._prepare(component)) or (yield from self._launch(component))
+        timed = yield from with_start_timeout(self._env, component)
+        problem = (yield from self._prepare(timed)) or (yield from self._launch(timed))
         if not problem and component.aware:
             problem = yield from self._await_registration(component)
-        return problem or (yield from self._await_first_check(component))
+        # A systemd unit that is not active after its start has died, and more time only delays a failover.
+        asks_systemd = component.check is not None and is_systemd_check(component.check.argv)
+        return problem or (yield from self._await_first_check(component if asks_systemd else timed))
 
     def take_over(self, component: Component) -> Steps:
         """Give the guard the stop command of a component that might already be running.
@@ -96,7 +103,7 @@ class ProcessDriver:
             return ""
         if component.check is not None and is_inconclusive(component.check.argv, result):
             return ""
-        return f"failed: its check {describe_failure(result)}"
+        return "failed: " + self._check_timeout(component, f"its check {describe_failure(result)}", "it")
 
     def check_now(self, component: Component) -> Steps:
         """Run a component's check at once. A component without a check counts as failed."""
@@ -104,11 +111,15 @@ class ProcessDriver:
         if check is None:
             return "no check"
         result = yield from self._env.run(component, self.check_command(component, check), check.duration)
-        return _problem(check.argv, result)
+        return self._check_timeout(component, _problem(check.argv, result))
 
     def check_repaired(self, component: Component) -> Steps:
         """Test whether an operator has repaired a component that failed during maintenance."""
         return self.check_now(component)
+
+    def _check_timeout(self, component: Component, problem: str, action: str = "the check") -> str:
+        check = self.effective(component).check
+        return self._env.explain_timeout(problem, action, check.duration if check else 0.0, "check_timeout")
 
     def _prepare(self, component: Component) -> Steps:
         if not component.prepare:
@@ -116,7 +127,7 @@ class ProcessDriver:
         timeout = self.effective(component).times.instantiate
         result = yield from self._env.run(component, self._prepare_command(component), timeout)
         if problem := _problem(component.prepare, result):
-            problem += f" after {timeout:g} s, the step's `start` timeout" if result.timed_out else ""
+            problem = self._env.explain_timeout(problem, "prepare", timeout, "start")
             text = f"Cannot prepare {resource_name(component.name)}: {problem}"
             self._env.host.context.log(LOG_WARNING, text)
         return problem
@@ -137,7 +148,8 @@ class ProcessDriver:
             command = self._command(component, component.instantiate)._replace(start_timeout=timeout)
             env.host.programs.start(number, component.name, command)
             return (yield from self._await_start(component, number))
-        return (yield from self._run(component, component.instantiate, timeout, keeps=True))
+        problem = yield from self._run(component, component.instantiate, timeout, keeps=True)
+        return env.explain_timeout(problem, "the start", timeout, "start")
 
     def _await_start(self, component: Component, number: int) -> Steps:
         """Wait for the result of a start request.
@@ -146,7 +158,9 @@ class ProcessDriver:
         """
         if not (problem := (yield).problem):
             self._env.exit_requests[component.name] = number
-        return problem
+        if component.kind is Kind.ADDRESS:  # the guard adds it under fixed timeouts
+            return problem
+        return self._env.explain_timeout(problem, "the start", component.times.instantiate, "start")
 
     def _await_registration(self, component: Component) -> Steps:
         waited = 0.0
@@ -169,7 +183,8 @@ class ProcessDriver:
             problem = yield from self.check_now(component)
             passes = 0 if problem else passes + 1
             if passes >= component.check_options.rise or (problem and context.now >= deadline):
-                return problem and f"its check fails: {problem}"
+                limit = self._env.describe_limit(component.times.instantiate, "start")
+                return problem and f"its check fails after {limit}: {problem}"
             yield from self._env.waiter.sleep(FIRST_CHECK_INTERVAL if problem else check.period)
         return f"it {fault}"
 
@@ -190,7 +205,10 @@ class ProcessDriver:
 
     def _stop_by_guard(self, component: Component, times: Times, *, asked: bool = False) -> Steps:
         self._env.host.programs.stop(self._env.waiter.expect(), component.name, times.terminate, asked=asked)
-        return (yield).problem
+        problem = (yield).problem
+        if component.kind is Kind.CLEANUP:  # no key sets its timeout
+            return problem
+        return self._env.explain_timeout(problem, "the stop", times.terminate, "stop")
 
     def _command(self, component: Component, argv: tuple[str, ...], *, keeps: bool = False) -> Command:
         """Build a command for a component.

@@ -47,7 +47,8 @@ class ProgramDriver(ProcessDriver):
                 # also succeeds when nothing runs.
                 result = yield from self._env.run(component, command, component.times.terminate)
             if result.timed_out:
-                return "its stop command, which runs before each start, timed out"
+                problem = "its stop command, which runs before each start, timed out"
+                return self._env.explain_timeout(problem, "it", component.times.terminate, "stop")
             self._is_strict[component.name] = not result.status
             if result.status:
                 text = (

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
 from typing import Final
 
-from aisexec.config.types.cluster import Component
-from aisexec.services.base.programs import Ran
+from aisexec.config.types.cluster import DEFAULT_TIMES, Component
+from aisexec.services.base.programs import Command, Ran
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
 from aisexec.services.failover.amf.drivers.environment import UnitEnvironment
 
 UNIT_NOT_RUNNING: Final = (3, 4)
@@ -20,6 +23,44 @@ MISSING_STATES: Final = {"not-found": "is not installed", "masked": "is masked"}
 
 STOPPED_STATES: Final = ("inactive", "failed")
 """The values of ActiveState in which a systemd unit neither runs nor is about to."""
+
+SHOW_START_TIMEOUT: Final = ("systemctl", "show", "--property=TimeoutStartUSec", "--value")
+
+SHOW_TIMEOUT: Final = 5.0
+"""Seconds for which a start waits to learn the systemd unit's timeout."""
+
+UNLIMITED_START_TIMEOUT: Final = 600.0
+"""The start timeout in seconds of a systemd unit that has none. A start that hangs must still fail over."""
+
+_SECONDS: Final = {
+    "us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86_400, "w": 604_800, "month": 2_629_800,
+    "y": 31_557_600,
+}  # fmt: skip
+_SPAN: Final = re.compile(rf"([0-9]{{1,9}}(?:\.[0-9]+)?)({'|'.join(_SECONDS)})")
+
+
+def parse_start_timeout(output: str) -> float:
+    """Return the seconds in the output of SHOW_START_TIMEOUT, such as "1min 30s", or 0 if it has none."""
+    if output.strip() == "infinity":
+        return UNLIMITED_START_TIMEOUT
+    spans = map(_SPAN.fullmatch, output.split())
+    return sum(float(one[1]) * _SECONDS[one[2]] for one in spans if one)
+
+
+def with_start_timeout(env: UnitEnvironment, component: Component) -> Steps:
+    """Return the component with its systemd unit's start timeout, if amf.conf leaves the default.
+
+    The definitions do not tell `start = 30s` from the default. A shorter timeout of the unit is not adopted:
+    systemd enforces that itself, and the start also includes the units that this one requires.
+    """
+    times = component.times
+    is_default = times.instantiate == DEFAULT_TIMES.instantiate and env.is_service_block
+    if not (component.systemd_unit and is_default) or env.host.table.has_previous_release:
+        return component
+    command = Command((*SHOW_START_TIMEOUT, component.systemd_unit), {}, keeps=False)
+    result = yield from env.run(component, command, SHOW_TIMEOUT)
+    seconds = max(times.instantiate, 0.0 if result.status else parse_start_timeout(result.output))
+    return replace(component, times=times._replace(instantiate=seconds))
 
 
 def is_systemd_check(argv: tuple[str, ...]) -> bool:
