@@ -424,6 +424,13 @@ def left_alone(history: History) -> None:
     left("amf", known(active=0))(history)
 
 
+def restarted_at_the_threshold(history: History) -> None:
+    health = ServiceHealth("two", Health.HEALTHY, active=("node1",), standby=("node2",))
+    sample = Snapshot(20.0, A, "amf", "sample", PAIR, amf.snapshot.StatusSample(True, 1, (health,), 1))
+    crash = Notified(20.1, A, 0, "ended", ("safComp=program,safSu=node1,safSg=two,safApp=two", "by itself"))
+    history.records += [sample, crash, crash._replace(at=20.2, event="runs"), sample._replace(at=20.5)]
+
+
 def not_restarted(history: History) -> None:
     """Let one step of a service die, and keep its other step running."""
     service = next(iter(amf.cluster.STEPS))
@@ -677,6 +684,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("nobody is standby", amf.repaired.check, left("amf", known(standby=0))),
     ("ended without need", amf.kept.check, left_alone),
     ("held but not restarted", amf.supervised.check, not_restarted),
+    ("restarted at its threshold", amf.moved.check, restarted_at_the_threshold),
     ("slower than what-if", amf.predicted.check, later_than_predicted),
     ("no node was fenced", amf.fenced.check, cut_off),
     ("two are active", amf.roles.check, instead(HAS_STOPPED)),

@@ -86,7 +86,11 @@ VIRTUAL_IP = "192.0.2.1/24"
 ALERTING = "alerting"
 """The edition with an alert, and with a hook for the first service."""
 
-EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING)
+COUNTED = "two"
+FAILURE_OPTIONS = {"moves-at-1": (1, 2.0), "moves-at-2": (2, 4.0), "moves-at-3": (3, 0.0), "stays": (0, 2.0)}
+"""The editions in which the service COUNTED has a `migration_threshold` and a `failure_timeout`."""
+
+EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS)
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -167,6 +171,13 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
         first = replace(cluster.groups[0], hooks=(Hook(None, ("/bin/hook",), timeout=1.0),))
         alert = Alert("page", ("/bin/page",), timeout=1.0)
         cluster = replace(cluster, groups=(first, *cluster.groups[1:]), alerts=(alert,))
+    elif edition in FAILURE_OPTIONS:
+        most, seconds = FAILURE_OPTIONS[edition]
+        groups = (
+            replace(one, migration_threshold=most, failure_timeout=seconds) if one.label == COUNTED else one
+            for one in cluster.groups
+        )
+        cluster = replace(cluster, groups=tuple(groups))
     elif edition == CHECKED:
         cluster = replace(edited(options, nodes, "added").amf, digest=cluster.digest)
         last = replace(cluster.groups[-1], node_checks=(NODE_CHECK,))

@@ -30,7 +30,7 @@ from aisexec.services.failover.amf.health import service as health
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
-from aisexec.services.failover.amf.runner.recovery import RestartLoop
+from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
@@ -168,6 +168,16 @@ def _amf_no_rest() -> Patches:
 @mutation("amf-restart-needs-quorum", "a node restarts its services only in a term", "held restarts")
 def _amf_restart_needs_quorum() -> Patches:
     return [(LocalUnit, "restarts_in_place", False)]
+
+
+@mutation("amf-restarts-for-ever", "a service moves only by the restart windows", "failure counts")
+def _amf_restarts_for_ever() -> Patches:
+    return [(LocalUnit, "counts_failures", False)]
+
+
+@mutation("amf-failures-add-up", "a failure count never expires", "failure counts")
+def _amf_failures_add_up() -> Patches:
+    return [(FailureCount, "expires_at", lambda self, group: float("inf"))]
 
 
 @mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")

@@ -12,8 +12,10 @@ from aisexec_tools.sim.plans.step import Step, Times, Worker
 from aisexec_tools.sim.services.amf.cluster import (
     ALERTING,
     CHECKED,
+    COUNTED,
     EDITED,
     EXTRAS,
+    FAILURE_OPTIONS,
     FILES,
     MEMBERS,
     ON_ONE,
@@ -202,6 +204,22 @@ def _crashes_repeatedly(scenario: _Scenario) -> None:
         scenario.client_step(min(at + 0.7 * count_so_far, scenario.times.end), node, "amf.kill", "all")
 
 
+def _keeps_failing(scenario: _Scenario) -> None:
+    """Let a service crash again and again wherever it runs, under drawn limits. Clear it in some runs."""
+    draw, nodes, end = scenario.draw, scenario.nodes, scenario.times.end
+    if all(step.verb != "edit" for step in scenario.steps):
+        edition = draw.choice(tuple(FAILURE_OPTIONS))
+        scenario.edit_config(scenario.moment(0.02, 0.2), edition, nodes)
+        scenario.edit_config(end, edition, nodes)
+    at, pause = scenario.moment(0.25, 0.5), draw.choice((0.6, 1.3, 2.5))
+    for count_so_far, node in product(range(draw.randint(2, 6)), nodes):
+        if at + pause * count_so_far < end:
+            scenario.client_step(at + pause * count_so_far, node, "amf.kill", COUNTED)
+    if draw.random() < 0.3:
+        entity = draw.choice((f"safSi={COUNTED},safApp={COUNTED}", f"node{nodes[-1]}"))
+        scenario.client_step(draw.uniform(at, end), draw.choice(nodes), "amf.order", "repaired", entity)
+
+
 def _troubles_the_guard(scenario: _Scenario) -> None:
     """Let a guard's effects go wrong and bystanders interfere, around a move, a crash or an upgrade."""
     draw, end = scenario.draw, scenario.times.end
@@ -243,6 +261,7 @@ STATUS_CHANCE = 0.15
 FITNESS_CHANCE = 0.15
 ALERTS_CHANCE = 0.4
 GUARD_CHANCE = 0.4
+FAILURES_CHANCE = 0.2
 
 
 def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
@@ -273,6 +292,9 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     scenario.draw = random.Random(f"guard {draw.getstate()}")
     if scenario.draw.random() < GUARD_CHANCE:
         _troubles_the_guard(scenario)
+    scenario.draw = random.Random(f"failures {draw.getstate()}")
+    if scenario.draw.random() < FAILURES_CHANCE:
+        _keeps_failing(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")

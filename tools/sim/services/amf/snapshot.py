@@ -16,6 +16,7 @@ from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
+from aisexec_tools.sim.services.amf.cluster import COUNTED
 from aisexec_tools.sim.services.amf.truthful import JUDGED
 
 
@@ -99,13 +100,19 @@ class StatusSample(NamedTuple):
     quorate: bool
     digest: int
     health: tuple[ServiceHealth, ...]
+    migration_threshold: int = 0
+    """That of the service COUNTED, or 0 while a member runs the previous release."""
+    failure_timeout: float = 0.0
 
 
 def sample(engine: Amf) -> StatusSample:
     """Return what `aisctl status` would show now."""
     view, cluster, context = engine.health.view(), engine.table.cluster, engine.context
     health = tuple(service_health(view, one) for one in cluster.instances if one.label in JUDGED)
-    return StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
+    found = StatusSample(context.quorate or not context.options.votequorum, cluster.digest, health)
+    for one in (one for one in cluster.groups if one.label == COUNTED and not context.previous_release):
+        return StatusSample(*found[:3], one.migration_threshold, one.failure_timeout)
+    return found
 
 
 def _lacks_data(table: Table, group: Group) -> bool:
