@@ -97,7 +97,7 @@ def test_first_timeout_of_prepare_is_logged_with_the_script(monkeypatch):
     logged, cluster = [], script.database.cluster
     context = cluster.engine(script.hang()).context
     monkeypatch.setattr(type(context), "log", lambda self, level, text: logged.append(text))
-    expected = "Cannot prepare db.pgsql: /bin/follow timed out after 8 s"
+    expected = "Cannot prepare db.pgsql: /bin/follow timed out: prepare took more than 8 s"
     assert cluster.wait(lambda: any(expected in text for text in logged), 8), logged
 
 

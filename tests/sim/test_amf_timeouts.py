@@ -25,8 +25,8 @@ def slow_unit(lines, own_timeout):
     return cluster.start()
 
 
-def history(cluster):
-    return "\n".join(one.text for one in cluster.engine().table.history)
+def note(cluster):
+    return cluster.engine().table.units[0].note
 
 
 @pytest.mark.parametrize(
@@ -44,14 +44,14 @@ def test_time_spans_of_systemctl(output, seconds):
 def test_unit_gets_its_own_start_timeout(own_timeout):
     cluster = slow_unit("", own_timeout)
     assert cluster.wait(lambda: cluster.engine().table.actives(0), 55)
-    assert "timed out" not in history(cluster)
+    assert "timed out" not in note(cluster)
 
 
 @pytest.mark.parametrize(("lines", "own_timeout", "seconds"), [("start = 20s", "1min", 20), ("", "40s", 40)])
 def test_unit_that_is_too_slow_names_the_timeout_that_applied(lines, own_timeout, seconds):
     cluster = slow_unit(lines, own_timeout)
     text = f"systemctl timed out: the start took more than {seconds} s ('start' in amf.conf)"
-    assert cluster.wait(lambda: text in history(cluster), 150), history(cluster)
+    assert cluster.wait(lambda: text in note(cluster), 150), note(cluster)
 
 
 AGENT = "agent = ocf:sim:replica\n"
@@ -76,7 +76,7 @@ def test_timeout_names_the_action_the_time_and_the_key(monkeypatch, lines, hangs
         Software, "_find", lambda self, one: (lambda _: None) if one.argv[-1] == hangs else find(self, one)
     )
     cluster = alone(lines).start()
-    assert cluster.wait(lambda: text in history(cluster), 30), history(cluster)
+    assert cluster.wait(lambda: text in note(cluster), 30), note(cluster)
 
 
 def test_timeout_in_the_output_of_a_command_is_left_as_it_is():
