@@ -27,6 +27,7 @@ pytestmark = pytest.mark.timeout(300)
 """The tests start many commands, which is slow on a busy machine."""
 
 AISCTL = Path(sys.executable).with_name("aisctl")
+DUMMY = Path("/usr/lib/ocf/resource.d/pacemaker/Dummy")
 UNKNOWN = 3
 SERVICE = f"service web {{\n    address = {VIRTUAL}/24\n    run = {WEB} serve {PORT}\n}}\n"
 
@@ -125,6 +126,35 @@ def quick_start(servers: list[Server], observer: Observer, draft: Path) -> None:
     applied = first.aisctl("config", "apply", draft, "--yes")
     assert [(one["service"], one["action"]) for one in applied["services"]] == [("web", "start")]
     observer.wait_for(lambda answer: answer.node == "node1", TIMEOUT, first.node.output)
+
+
+@pytest.mark.skipif(not DUMMY.exists(), reason="needs the package pacemaker-resource-agents")
+def test_change_reloads_an_agent_and_adds_a_step_without_a_restart(
+    lab: tuple[list[Server], Observer], tmp_path: Path
+) -> None:
+    (alpha, beta, _), observer = lab
+    draft, state, pids = tmp_path / "draft.conf", tmp_path / "state", tmp_path / "pids"
+    quick_start([alpha, beta], observer, draft)
+    actions = tmp_path / "actions"
+    (job := tmp_path / "job").write_text(f'#!/bin/sh\necho "$1 $$" >> {pids}\nexec sleep 600\n')
+    job.chmod(0o755)
+
+    def write(fake: str, *lines: str) -> None:
+        agent = f"agent = ocf:pacemaker:Dummy state={state} envfile={actions} fake={fake}"
+        steps = "\n".join(["nodes = node1", agent, f"run = {job} first", *lines])
+        draft.write_text(f"{SERVICE}service db {{\n{steps}\n}}\n")
+
+    write("1")
+    alpha.aisctl("config", "apply", draft, "--yes")
+    first = wait_until(lambda: pids.exists() and pids.read_text(), TIMEOUT, alpha.node.output)
+    state.write_text("a stop would remove this")
+    write("2", "stop = 50s", f"run = {job} second")
+    assert "starts job-2; reloads Dummy; keeps job" in beta.run(AISCTL, "config", "check", draft).stdout
+    assert [one["action"] for one in beta.aisctl("config", "apply", draft, "--yes")["services"]] == ["reload"]
+    wait_until(lambda: "second" in pids.read_text(), TIMEOUT, alpha.node.output)
+    assert "OCF_RESKEY_fake=2" in actions.read_text().partition("### reload-agent")[2]
+    assert (pids.read_text().count("first"), state.read_text()) == (1, "a stop would remove this")
+    assert Path("/proc", first.split()[1]).exists()
 
 
 def test_six_commands_give_a_web_server_and_a_change_reaches_both_nodes(

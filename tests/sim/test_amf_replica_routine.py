@@ -84,6 +84,17 @@ def test_corrected_step_does_not_wait_for_prepare(monkeypatch):
     assert not script.is_waiting()
 
 
+def test_changed_timeout_does_not_cancel_prepare(monkeypatch):
+    script = Script(monkeypatch)
+    script.hang()
+    cluster = script.database.cluster
+    units = [one.unit for name in ("alpha", "beta") for one in cluster.engine(name).local.runners.values()]
+    requests = [unit.env.waiter.awaited for unit in units if unit.starting]
+    cluster.reload(FOLLOWING.replace("/bin/follow", "/bin/follow\nstop = 77s"))
+    cluster.pass_time(0.5)
+    assert [unit.env.waiter.awaited for unit in units if unit.starting] == requests != []
+
+
 def test_prepare_ends_with_the_primary_that_it_waits_for(monkeypatch):
     script = Script(monkeypatch)
     replica = script.hang()

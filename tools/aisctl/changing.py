@@ -90,8 +90,13 @@ class Proposal:
         ]
         if own:
             yield "\n".join(["The nodes' files differ, so these keys change on some nodes only:", *own])
-        rows = [(one.service, one.action.value, one.reason) for one in outcome.services]
-        yield output.table(("SERVICE", "ACTION", "REASON"), rows) or "No service starts, stops or restarts."
+        yield service_table(outcome) or "No service starts, stops or restarts."
+
+
+def service_table(outcome: Outcome) -> str:
+    """Return what the change does to each service, or "" if it affects none."""
+    rows = [(one.service, one.action.value, one.reason) for one in outcome.services]
+    return output.table(("SERVICE", "ACTION", "REASON"), rows)
 
 
 def submit(files: Files, proposal: Proposal, *, is_check: bool) -> Outcome:

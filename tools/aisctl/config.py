@@ -17,7 +17,7 @@ from aisexec.config.paths import config_path
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import State
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.changing import Proposal, checked, checked_here, confirm_and_apply
+from aisexec_tools.aisctl.changing import Proposal, checked, checked_here, confirm_and_apply, service_table
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
 from libais import errors
@@ -97,6 +97,7 @@ def check(paths: tuple[str, ...], allow_missing: bool, local: bool) -> int:
                 outcome = checked(files, proposal)
                 text = f"Valid on {', '.join(one.node for one in outcome.nodes)}."
                 text += f" Down and not checked: {', '.join(outcome.absent)}." if outcome.absent else ""
+                text += f"\n\n{table}\n" if (table := service_table(outcome)) else ""
                 _report_valid(proposal.document(outcome), text, main_file, proposal.texts)
                 return output.OK
     except errors.CsException as error:

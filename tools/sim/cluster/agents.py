@@ -15,9 +15,17 @@ INTERVAL: Final = "OCF_RESKEY_CRM_meta_interval"
 ACTED: Final = "acted"
 """The event that is recorded when an agent finishes an action."""
 
+OLD_PARAMETERS: Final = "old parameters"
+"""The event that is recorded when a resource runs with other parameters than its recurring monitor gets."""
+
+RELOADABLE, FIXED = "OCF_RESKEY_level", "OCF_RESKEY_port"
+"""The variables of the two parameters of every agent."""
+
 RUNS, FAILED, DOES_NOT_RUN, PROMOTED = 0, 1, 7, 8
 
 METADATA: Final = """
+<version>1.1</version><parameter name="level" reloadable="1"/><parameter name="port"/>
+<action name="reload-agent" timeout="2s"/>
 <action name="start" timeout="2s"/><action name="stop" timeout="2s"/><action name="promote" timeout="2s"/>
 <action name="demote" timeout="2s"/><action name="notify" timeout="500ms"/>
 <action name="monitor" timeout="1s" interval="500ms"/>
@@ -38,6 +46,7 @@ class SimulatedAgents:
         """`launch` starts the client through which an agent sets its score."""
         self._kernel, self._record, self._launch = kernel, record, launch
         self._promoted: set[str] = set()
+        self._parameters: dict[str, dict[str, str | None]] = {}
         self.started: set[str] = set()
         """The components that an agent has started or tried to start."""
 
@@ -54,15 +63,21 @@ class SimulatedAgents:
             return RUNS, METADATA
         if kernel.fault_time("ill", component) or kernel.fault_time(f"bad {action}", component):
             return FAILED, ""
+        given = {name: env.get(name) for name in (RELOADABLE, FIXED)}
         if action == "monitor":
+            if runs and env.get(INTERVAL) != "0" and self._parameters.get(component, given) != given:
+                self._record(OLD_PARAMETERS, component)
             if runs and env.get(INTERVAL) == "0":
                 self._launch(component)  # real agents restore their score when they are probed
             return (PROMOTED if component in self._promoted else RUNS if runs else DOES_NOT_RUN), ""
         if action == "start":
             self.started.add(component)
+            self._parameters[component] = given
             if not runs:
                 kernel.start_workload(component, component)
                 self._launch(component)
+        elif action == "reload-agent":
+            self._parameters[component][RELOADABLE] = given[RELOADABLE]
         elif action == "stop":
             kernel.stop_workload(component)
         elif action == "promote":

@@ -60,6 +60,7 @@ from aisexec.services.configuration.distribution.messages import (
     Want,
 )
 from aisexec.services.configuration.distribution.round import Round, base_of, node_names
+from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.history.engine import History
 from aisexec.totem.types import LOG_NOTICE, Configuration
 from aisexec_ipc.errors import CsError
@@ -88,10 +89,11 @@ class Distribution(Service):
     subsystem: ClassVar[str] = "CFG"
     socket: ClassVar[str | None] = SOCKET
 
-    def __init__(self, context: Context, definitions: Definitions, history: History) -> None:
+    def __init__(self, context: Context, definitions: Definitions, history: History, amf: Amf | None) -> None:
         super().__init__(context)
         self._history = history
         self._definitions = definitions
+        self._amf = amf
         self._is_encrypted = context.options.encrypted
         self._outbox = Outbox(context, UNSENT_MAX, 4 * PACKED_FILES_BYTES_MAX)
         self.catalogue = Catalogue(context, self._load, self._report_installed)
@@ -106,7 +108,9 @@ class Distribution(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        return cls(context, cast("Definitions", others[Definitions.id]), cast("History", others[History.id]))
+        definitions = cast("Definitions", others[Definitions.id])
+        history = cast("History", others[History.id])
+        return cls(context, definitions, history, cast("Amf | None", others.get(Amf.id)))
 
     def start(self) -> None:
         self.catalogue.restore()
@@ -172,7 +176,8 @@ class Distribution(Service):
             answer(outcome)
 
         proposal = Propose(self._outbox.next_serial(), change.files, change.allows_missing, change.is_check)
-        self._round = Round(self.context, self._definitions, proposal, self._send, on_end)
+        metadata = {} if self._amf is None else self._amf.agent_metadata
+        self._round = Round(self.context, self._definitions, metadata, proposal, self._send, on_end)
         self._send(proposal)
 
     def _refusal(self, change: Change) -> str:

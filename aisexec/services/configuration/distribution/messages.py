@@ -144,6 +144,7 @@ class Action(StrEnum):
     START = "start"
     STOP = "stop"
     RESTART = "restart"
+    RELOAD = "reload"
     MAY_RESTART = "may restart"
     MAY_MOVE = "may move"
     UPDATE = "update"

@@ -4,15 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
-from aisexec.config.types.cluster import Cluster, Component, Group
+from aisexec.config.types.agent_metadata import reloadable_variables
+from aisexec.config.types.cluster import Cluster, Component, Group, Kind
 from aisexec.config.types.options import ExecutiveOptions, Reconfiguration
+from aisexec.config.types.step_changes import Steps, changed_variables, step_changes, with_running_names
 from aisexec.icmap import Value
 from aisexec.services.configuration.distribution.messages import Action, ServiceChange
 from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
+Effect = tuple[Action, str]
+"""An action and its reason."""
 
-def service_changes(old: Cluster, new: Cluster) -> list[ServiceChange]:
+
+class Rules(NamedTuple):
+    """What decides, apart from the two files, which steps restart. See `step_changes`."""
+
+    agent_metadata: Mapping[str, str]
+    by_step: bool
+
+
+def service_changes(old: Cluster, new: Cluster, rules: Rules) -> list[ServiceChange]:
     """Return what happens to each service that differs, or that depends on one that restarts."""
     before = {group.name: group for group in old.groups if group.enabled}
     after = {group.name: group for group in new.groups if group.enabled}
@@ -23,7 +36,7 @@ def service_changes(old: Cluster, new: Cluster) -> list[ServiceChange]:
             effect = Action.STOP, "it is disabled" if name in defined else "it is removed"
         elif name not in before:
             effect = Action.START, "it may run on " + ", ".join(_hosts(new, group).values())
-        elif (difference := _difference(old, before[name], new, group)) is not None:
+        elif (difference := _difference(old, before[name], new, group, rules)) is not None:
             effect = difference
         else:
             continue
@@ -31,7 +44,7 @@ def service_changes(old: Cluster, new: Cluster) -> list[ServiceChange]:
     interrupted = [name for name, one in found.items() if one.action in (Action.STOP, Action.RESTART)]
     for cause in interrupted:  # the list grows with the services that depend on these
         for name, group in after.items():
-            is_calm = name not in found or found[name].action is Action.UPDATE
+            is_calm = name not in found or found[name].action in (Action.UPDATE, Action.RELOAD)
             if is_calm and cause in _names(new, group.needs + group.beside):
                 reason = f"it depends on {found[cause].service}"
                 found[name] = ServiceChange(group.label, Action.MAY_RESTART, reason)
@@ -39,21 +52,55 @@ def service_changes(old: Cluster, new: Cluster) -> list[ServiceChange]:
     return list(found.values())
 
 
-def _difference(old: Cluster, was: Group, new: Cluster, now: Group) -> tuple[Action, str] | None:
+def _difference(old: Cluster, was: Group, new: Cluster, now: Group, rules: Rules) -> Effect | None:
     before, after = _steps(old, was), _steps(new, now)
-    kept = [nodeid for nodeid in after if nodeid in before]
-    if any([one.setup for one in before[n]] != [one.setup for one in after[n]] for n in kept):
-        return Action.RESTART, "its steps change"
-    if left := [name for nodeid, name in _hosts(old, was).items() if nodeid not in after]:
-        return Action.MAY_MOVE, "it may no longer run on " + ", ".join(left)
-    if _placement(old, was) != _placement(new, now):
-        return Action.MAY_MOVE, "its placement rules change"
-    if list(before) != list(after):
+    effects = [_step_effect(before[n], after[n], rules) for n in after if before.get(n, after[n]) != after[n]]
+    effects += _placement_effect(old, was, new, now)
+    if _limits(was) != _limits(now):
+        effects.append((Action.UPDATE, "its limits change"))
+    if not effects:
+        return None
+    order = Action.RESTART, Action.MAY_MOVE, Action.RELOAD, Action.UPDATE
+    action = min((action for action, _ in effects), key=order.index)
+    return action, "; ".join(dict.fromkeys(reason for _, reason in effects))
+
+
+def _step_effect(old: Steps, new: Steps, rules: Rules) -> Effect:
+    """Name the steps that stop, restart, start and reload on a node that runs all of them."""
+    reloadable = {
+        one.name: reloadable_variables(rules.agent_metadata.get(one.instantiate[0], ""))
+        for one in old
+        if one.kind is Kind.AGENT
+    }
+    matched = with_running_names(new, old)
+    kept, stopped = step_changes(old, matched, reloadable, by_step=rules.by_step)
+    before = {one.name: one for one in old}
+    gone = [one for one in stopped if all(one.name != other.name for other in matched)]
+    steps = {"stops": gone, "restarts": [], "starts": [], "reloads": [], "keeps": []}
+    for shown, one in zip(new, matched, strict=True):
+        if one.name in kept:
+            steps["reloads" if changed_variables(before[one.name], one) else "keeps"].append(shown)
+        else:
+            steps["restarts" if one.name in before else "starts"].append(shown)
+    reason = "; ".join(f"{verb} {', '.join(map(_label, some))}" for verb, some in steps.items() if some)
+    if stopped and not rules.by_step:
+        reason += " (all steps restart until every node is upgraded)"
+    return Action.RESTART if stopped else Action.RELOAD if steps["reloads"] else Action.UPDATE, reason
+
+
+def _label(step: Component) -> str:
+    return step.name.removeprefix("safComp=")
+
+
+def _placement_effect(old: Cluster, was: Group, new: Cluster, now: Group) -> Iterator[Effect]:
+    before, after = _hosts(old, was), _hosts(new, now)
+    if left := [name for nodeid, name in before.items() if nodeid not in after]:
+        yield Action.MAY_MOVE, "it may no longer run on " + ", ".join(left)
+    elif _placement(old, was) != _placement(new, now):
+        yield Action.MAY_MOVE, "its placement rules change"
+    elif list(before) != list(after):
         action = Action.MAY_MOVE if now.adjusts or now.failback is not None else Action.UPDATE
-        return action, "it may run on " + ", ".join(_hosts(new, now).values())
-    if before != after or _limits(was) != _limits(now):
-        return Action.UPDATE, "its checks or limits change, and it keeps running"
-    return None
+        yield action, "it may run on " + ", ".join(after.values())
 
 
 def _hosts(cluster: Cluster, group: Group) -> dict[int, str]:
@@ -61,10 +108,11 @@ def _hosts(cluster: Cluster, group: Group) -> dict[int, str]:
 
 
 def _steps(cluster: Cluster, group: Group) -> dict[int, list[Component]]:
-    """Return the components by node id, without their names, which contain the name of the node."""
+    """Return the components by node id, without the part of their names that names the node."""
     found: dict[int, list[Component]] = {}
     for unit in (cluster.units[number] for number in group.units):
-        found.setdefault(unit.nodeid, []).extend(replace(one, name="") for one in unit.components)
+        steps = (replace(one, name=one.name.partition(",")[0]) for one in unit.components)
+        found.setdefault(unit.nodeid, []).extend(steps)
     return found
 
 
@@ -74,14 +122,17 @@ def _names(cluster: Cluster, groups: Sequence[int]) -> list[str]:
 
 def _placement(cluster: Cluster, group: Group) -> object:
     relations = group.beside, group.needs, group.apart, group.prefers_apart
-    instances = [(cluster.instances[n].name, cluster.instances[n].parts) for n in group.instances]
+    own = (cluster.instances[n] for n in group.instances)
+    has_csis = any(cluster.units[n].is_sa_aware for n in group.units)  # otherwise they only mirror the steps
+    instances = [(one.name, has_csis and one.parts) for one in own]
     rules = group.redundancy, group.active, group.adjusts, group.failback, group.optional, group.node_checks
     return [_names(cluster, one) for one in relations], instances, rules
 
 
 def _limits(group: Group) -> object:
     allowances = group.component_restarts, group.unit_restarts, group.repairs
-    return allowances, group.standby, group.max_active, group.max_standby
+    failures = group.migration_threshold, group.failure_timeout
+    return allowances, failures, group.standby, group.max_active, group.max_standby
 
 
 def dangers(old: ExecutiveOptions, new: Reconfiguration, members: Sequence[int]) -> Iterator[str]:

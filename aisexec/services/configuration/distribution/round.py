@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
 from typing import Final
 
@@ -64,12 +64,14 @@ class Round:
         self,
         context: Context,
         definitions: Definitions,
+        agent_metadata: Mapping[str, str],
         proposal: Propose,
         send: Callable[[Commit], None],
         on_end: Callable[[Outcome], None],
     ) -> None:
         self._context = context
         self._definitions = definitions
+        self._agent_metadata = agent_metadata
         self._proposal = proposal
         self._send = send
         self._on_end = on_end
@@ -126,7 +128,8 @@ class Round:
         if absent and preview.locks_out_absent_nodes(old, new.options):
             cause = "The key or config_version changes"
             warnings, absent = (f"{cause}, so copy the files to {', '.join(absent)} by hand.",), ()
-        services = tuple(preview.service_changes(old.amf, new.options.amf))
+        rules = preview.Rules(self._agent_metadata, by_step=not context.previous_release)
+        services = tuple(preview.service_changes(old.amf, new.options.amf, rules))
         self._outcome = self._outcome._replace(services=services, warnings=warnings, absent=absent)
 
     def _commit(self) -> None:

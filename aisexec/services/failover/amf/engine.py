@@ -503,6 +503,11 @@ class Amf(Service):
 
     # Reloads.
 
+    @property
+    def agent_metadata(self) -> Mapping[str, str]:
+        """The metadata of the OCF agents in amf.conf, by path."""
+        return self._takeover.stop_times.metadata
+
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         with self._handling():
             if new.amf != self.table.cluster:

@@ -3,6 +3,7 @@
 from aisexec_tools.sim.services.amf import (
     agreement,
     alerted,
+    changed,
     commands,
     current,
     fenced,
@@ -40,6 +41,7 @@ AMF = SimulatedService(
         one_active.check,
         one_mount.check,
         in_order.check,
+        changed.check,
         roles.check,
         agreement.check,
         fenced.check,

@@ -36,6 +36,7 @@ from aisexec_tools.sim.services.amf.placed_editions import (
     with_hosts,
     with_rules,
 )
+from aisexec_tools.sim.services.amf.step_editions import REVISED, STEP_EDITIONS
 
 HEALTHCHECK = Check("alive", period=0.5, duration=0.2)
 
@@ -90,7 +91,7 @@ COUNTED = "two"
 FAILURE_OPTIONS = {"moves-at-1": (1, 2.0), "moves-at-2": (2, 4.0), "moves-at-3": (3, 0.0), "stays": (0, 2.0)}
 """The editions in which the service COUNTED has a `migration_threshold` and a `failure_timeout`."""
 
-EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS)
+EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS)
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -167,6 +168,8 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
         for name in (*SEPARATED, LEADER, FOLLOWER):
             cluster = with_service(cluster, name, cluster.nodes, (program,))
         cluster = with_rules(with_hosts(cluster) if edition == HOSTS else cluster)
+    elif edition in STEP_EDITIONS:
+        cluster = with_service(cluster, REVISED, cluster.nodes, STEP_EDITIONS[edition])
     elif edition == ALERTING:
         first = replace(cluster.groups[0], hooks=(Hook(None, ("/bin/hook",), timeout=1.0),))
         alert = Alert("page", ("/bin/page",), timeout=1.0)
@@ -214,7 +217,7 @@ def with_service(
                 replace(one, name=f"safComp={one.name},safSu={node.name},safSg={name},safApp={name}")
                 for one in components
             ),
-            in_order=name in STEPS,
+            in_order=name in (*STEPS, REVISED),
         )
         for place, node in enumerate(nodes)
     )

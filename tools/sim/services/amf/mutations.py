@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from aisexec.config.types import step_changes
 from aisexec.config.types.cluster import Component, Group, Unit
 from aisexec.config.types.failover_time import failover_times
 from aisexec.config.types.stop_time import Stages
@@ -17,6 +18,7 @@ from aisexec.services.failover.amf.cluster.stop_times import StopTimes
 from aisexec.services.failover.amf.cluster.sync import TableSync
 from aisexec.services.failover.amf.cluster.takeover import Takeover
 from aisexec.services.failover.amf.drivers import csi_assignments
+from aisexec.services.failover.amf.drivers.agent import AgentDriver
 from aisexec.services.failover.amf.drivers.csi import Csi
 from aisexec.services.failover.amf.drivers.csi_assignments import CsiAssignments
 from aisexec.services.failover.amf.drivers.dispatcher import Steps
@@ -307,6 +309,16 @@ def _amf_loop_unreported() -> Patches:
 @mutation("amf-held-is-running", "without quorum, whatever a node holds counts as running", "true status")
 def _amf_held_is_running() -> Patches:
     return [(observer, problem, lambda unit: "") for problem in ("failure_of", "interruption_of")]
+
+
+@mutation("amf-change-restarts-all", "every change of a step restarts the whole service", "least restart")
+def _amf_change_restarts_all() -> Patches:
+    return [(step_changes, "_unaffected", lambda old, new, reloadable: [])]
+
+
+@mutation("amf-reload-skipped", "a changed parameter is neither reloaded nor restarted", "least restart")
+def _amf_reload_skipped() -> Patches:
+    return [(AgentDriver, "reload", lambda self, component: iter(()))]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")

@@ -9,6 +9,7 @@ from aisexec_tools.sim.checkers.one_holder import Holding, judge
 from aisexec_tools.sim.cluster.history import History, Notified
 from aisexec_tools.sim.services.amf.cluster import EDITED, ON_ONE, REPLICA, REPLICATED
 from aisexec_tools.sim.services.amf.placed_editions import FOLLOWER, LEADER, SEPARATED
+from aisexec_tools.sim.services.amf.step_editions import REVISED
 
 PROPERTY = "one active"
 
@@ -27,7 +28,7 @@ def _holdings(history: History) -> Iterator[Holding]:
             continue
         name = record.content[0]
         component, service = name.partition(",")[0], name.rpartition("=")[2]
-        if service not in (*ON_ONE, *EDITED, *SEPARATED, *REPLICATED, LEADER, FOLLOWER):
+        if service not in (*ON_ONE, *EDITED, *SEPARATED, *REPLICATED, LEADER, FOLLOWER, REVISED):
             continue
         if component == f"safComp={REPLICA.name}":  # it runs everywhere, and promoted.py checks its role
             continue

@@ -23,6 +23,7 @@ from aisexec_tools.sim.services.amf.cluster import (
     USED,
 )
 from aisexec_tools.sim.services.amf.placed_editions import FOLLOWER, HOSTS, PLACED, SEPARATED
+from aisexec_tools.sim.services.amf.step_editions import REVISED, STEP_EDITIONS
 from aisexec_tools.sim.services.amf.work import settling
 
 FORMED = 2.2
@@ -136,6 +137,20 @@ def _places_by_rules(scenario: _Scenario) -> None:
     if draw.random() < 0.5:
         edition = HOSTS
         scenario.edit_config(scenario.moment(0.3, 0.95), edition, nodes)
+    scenario.edit_config(scenario.times.end, edition, nodes)
+
+
+def _changes_steps(scenario: _Scenario) -> None:
+    """Add a service, and change its timeouts, parameters and steps. Sometimes it is slow to stop."""
+    draw, nodes, editions = scenario.draw, scenario.nodes, tuple(STEP_EDITIONS)
+    edition = draw.choice(editions[:3])
+    scenario.edit_config(scenario.moment(0.02, 0.1), edition, nodes)
+    for number, at in enumerate(sorted(scenario.moment(0.3, 0.95) for _ in range(draw.randint(2, 4)))):
+        edition = draw.choice([other for other in editions[: 4 + 2 * number] if other != edition])
+        scenario.edit_config(at, edition, nodes)
+        if draw.random() < 0.3:
+            seconds = f"{scenario.times.end - at:.4f}"
+            scenario.client_step(at, draw.choice(nodes), "amf.slow", REVISED, seconds)
     scenario.edit_config(scenario.times.end, edition, nodes)
 
 
@@ -295,6 +310,10 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     scenario.draw = random.Random(f"failures {draw.getstate()}")
     if scenario.draw.random() < FAILURES_CHANCE:
         _keeps_failing(scenario)
+    scenario.draw = random.Random(f"steps {draw.getstate()}")
+    is_unedited = all(step.verb != "edit" for step in scenario.steps)
+    if len(nodes) > 1 and is_unedited and scenario.draw.random() < SCENARIO_CHANCE:
+        _changes_steps(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")

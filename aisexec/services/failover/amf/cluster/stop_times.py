@@ -48,9 +48,11 @@ class StopTimes:
         self._unit_types = UnitTypes(local.host, self._on_answer)
         local.neighbours.on_systemd_start = self._unit_types.on_start
         self._on_read = on_read
-        self._metadata: dict[str, str] = {}
-        """The metadata of the agents for which amf.conf sets no `stop` timeout, by the agent's path."""
+        self.metadata: dict[str, str] = {}
+        """The metadata of the agents in amf.conf, by the agent's path."""
         self._requests: dict[str, int] = {}
+        self._awaited: set[str] = set()
+        """The agents that have not answered yet, and for which amf.conf sets no `stop` timeout."""
         self.is_read = False
         """True once the metadata of all agents and systemd units in the current amf.conf is known."""
         self._of_nodes: dict[int, float] = {}
@@ -73,7 +75,7 @@ class StopTimes:
             self._of_nodes.pop(nodeid, None)
 
     def read(self) -> None:
-        """Read the metadata of the agents that have no `stop` timeout in amf.conf, and the types of units.
+        """Read the metadata of the agents, and the types of the systemd units.
 
         This includes the agents and systemd units on other nodes.
         """
@@ -81,8 +83,9 @@ class StopTimes:
         for number in self._requests.values():
             host.dispatcher.cancel(number)
         self._requests = {}
-        agents = (one for unit in self._status.table.cluster.units for one in agents_of(unit))
-        for path, agent in {one.instantiate[0]: one for one in agents if not one.times.terminate}.items():
+        agents = [one for unit in self._status.table.cluster.units for one in agents_of(unit)]
+        self._awaited = {one.instantiate[0] for one in agents if not one.times.terminate}
+        for path, agent in {one.instantiate[0]: one for one in agents}.items():
             action = ocf.Action("meta-data", ocf.METADATA_TIMEOUT)
             variables = host.context.machine.agent_environment
             command = ocf.build_command(agent, "", action, variables, keeps=False)
@@ -93,17 +96,19 @@ class StopTimes:
 
     def _on_answer(self) -> None:
         self._of_nodes, self._matched = {}, {}
-        self.is_read = not self._requests and self._unit_types.is_read
+        self.is_read = not self._awaited and self._unit_types.is_read
         if self.is_read:
             self._on_read()
 
     def _on_metadata(self, path: str, result: Ran) -> None:
         del self._requests[path]
-        self._metadata[path] = result.output
-        self._on_answer()
+        self.metadata[path] = result.output
+        if path in self._awaited:
+            self._awaited.remove(path)
+            self._on_answer()
 
     def _timeout(self, agent: Component) -> float:
-        return ocf.with_agent_timeouts(agent, self._metadata.get(agent.instantiate[0], "")).times.terminate
+        return ocf.with_agent_timeouts(agent, self.metadata.get(agent.instantiate[0], "")).times.terminate
 
     @property
     def _timeouts(self) -> Timeouts:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from aisexec.config.types.agent_metadata import reloadable_variables
 from aisexec.config.types.cluster import SHIPPED_SCRIPTS, Check, Component, Group
 from aisexec.services.base.programs import Command, Ran
 from aisexec.services.failover.amf.drivers import ocf, replicas
@@ -95,6 +96,23 @@ class AgentDriver(ProcessDriver):
         timeout = ocf.START_TIMEOUT
         command = self.action_command(component, Action("start", timeout), keeps=True)
         return self._env.run(component, command._replace(argv=NO_OPERATION, keeps=False), timeout)
+
+    def update_stop_command(self, component: Component) -> Steps:
+        return self.take_over(component)
+
+    def read_reloadable(self, component: Component) -> Steps:
+        """Return the variables that the agent can reload. It may have been upgraded since the start."""
+        return reloadable_variables((yield from self._ask_for_metadata(component)))
+
+    def reload(self, component: Component) -> Steps:
+        """Have the agent apply new parameters, and monitor the resource with them.
+
+        The guard keeps the stop command with the old parameters, because the new ones may be invalid.
+        """
+        action = Action("reload-agent", self._timeout(component, "reload-agent", ocf.START_TIMEOUT))
+        command = self.action_command(component, action, keeps=True)._replace(ending=())
+        result = yield from self._env.run(component, command, action.timeout)
+        return ocf.describe_result(result) if result.status else (yield from self.check_now(component))
 
     def stop(self, component: Component) -> Steps:
         """Have the guard run the agent's stop action, which it recorded when the resource was started."""
@@ -215,10 +233,12 @@ class AgentDriver(ProcessDriver):
     def _probe(self, component: Component) -> Steps:
         return self._act(component, Action("monitor", self._monitor(component).duration))
 
-    def _read_metadata(self, component: Component) -> Steps:
+    def _ask_for_metadata(self, component: Component) -> Steps:
         timeout = ocf.action_timeout(component, "", "meta-data", ocf.METADATA_TIMEOUT)
-        result = yield from self._act(component, Action("meta-data", timeout))
-        self._metadata[component.name] = result.output
+        return (yield from self._act(component, Action("meta-data", timeout))).output
+
+    def _read_metadata(self, component: Component) -> Steps:
+        self._metadata[component.name] = yield from self._ask_for_metadata(component)
         plan = self._env.stop_plans[component.name]
         self._env.plan_stop(plan._replace(timeout=self.effective(component).times.terminate))
 

@@ -66,6 +66,13 @@ class ProcessDriver:
         """
         return self._run(component, NO_OPERATION, component.times.instantiate)
 
+    def update_stop_command(self, component: Component) -> Steps:
+        """Give the guard the stop command of a running component again, with a changed timeout or order."""
+        is_last = component.carries or component.kind is Kind.CLEANUP
+        command = self._command(component, NO_OPERATION)._replace(last=is_last)
+        if command.ending:
+            yield from self._env.run(component, command, component.times.instantiate)
+
     def readopt(self, component: Component) -> Steps:
         """Resume the control of a component that an earlier daemon started."""
         yield from ()

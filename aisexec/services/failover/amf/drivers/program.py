@@ -70,6 +70,14 @@ class ProgramDriver(ProcessDriver):
         variables = {STOP_SETTINGS: json.dumps(settings._asdict()), **declared_timeout(component)}
         return (yield from self._record(component, (STOPPER, *command.argv), variables))
 
+    def update_stop_command(self, component: Component) -> Steps:
+        if not component.terminate:
+            return super().update_stop_command(component)
+        # Only the daemon that started the program has tested the command. Overlooking a failed stop is worse
+        # than repeating a needless one.
+        self._is_strict.setdefault(component.name, True)
+        return self.take_over(component)
+
     def readopt(self, component: Component) -> Steps:
         """Give the guard the stop command if a daemon of release 1.4.0 might have started the program.
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from aisexec.config.types.cluster import Component, Kind, Unit
+from aisexec.config.types.step_changes import Steps, with_running_names
 from aisexec.services.base.programs import GuardLost, Held, ProgramEvent, Ran
 from aisexec.services.base.service import Context
 from aisexec.services.failover.amf.drivers.agent_notifier import AgentNotifier
@@ -33,7 +34,12 @@ from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.strays import STRAY_KEY, Strays
 from aisexec.services.failover.amf.runner.unit import UnitRunner
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
-from aisexec.services.failover.amf.table.renaming import match_units, with_names, without_node
+from aisexec.services.failover.amf.table.renaming import (
+    match_units,
+    under_held_names,
+    with_names,
+    without_node,
+)
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.history.engine import History
 from aisexec_ipc.layouts.amf import Presence
@@ -112,7 +118,8 @@ class LocalUnits:
                 if old.name in held_back:
                     self.neighbours.new.add(unit.name)
                 is_known_to_guard = runner.unit.is_busy or self.strays.may_exist
-                self._configure(runner, unit, [one.name for one in old.components if is_known_to_guard])
+                names = [one.name for one in old.components if is_known_to_guard]
+                self._configure(runner, unit, names, runner.unit.components if runner.unit.is_busy else ())
             self.runners[unit.number], self.neighbours.units[unit.number] = runner, runner.unit
         removed = [runner.unit for runner in before.values()]
         for one in removed:
@@ -120,13 +127,14 @@ class LocalUnits:
         self._removed += before.values()
         self._reported_stopped.clear()
 
-    def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str]) -> None:
+    def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
         """Give a runner its unit's new configuration. `names` are the component names that the guard knows.
 
         A component's name includes the name of its node. When the node is renamed, the components keep the
-        names in `names`, so that they need no restart.
+        names in `names`, so that they need no restart. A program in `running` also keeps its name.
         """
         local = with_names(unit, names)
+        local = replace(local, components=with_running_names(local.components, running))
         runner.reconfigure(local)
         for configured, one in zip(unit.components, local.components, strict=True):
             self.components[configured.name] = self.components[one.name] = Located(local, one)
@@ -310,11 +318,13 @@ class LocalUnits:
         """
         self.host.has_guard_report = True
         names = {without_node(one.component): one.component for one in held}
+        unknown = [one for one in held if one.component not in self.components]
         for runner in self.runners.values():
             config = runner.unit.config
             known = [names[key] for one in config.components if (key := without_node(one.name)) in names]
-            if with_names(config, known) is not config:
-                self._configure(runner, config, known)
+            renamed = under_held_names(config, unknown)
+            if renamed or with_names(config, known) is not config:
+                self._configure(runner, config, known, renamed)
                 runner.unit.components = runner.unit.config.components
         by_unit: dict[int, dict[str, Held]] = {}
         orphaned: set[str] = set()

@@ -26,6 +26,7 @@ from aisexec.services.failover.amf.messages import (
     UnitReport,
 )
 from aisexec.services.failover.amf.runner.recovery import Escalation
+from aisexec.services.failover.amf.runner.unit_changes import UnitChanges
 from aisexec.services.failover.amf.runner.unit_reports import UnitReporter
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit, Neighbours
 from aisexec.services.failover.amf.runner.unit_steps import (
@@ -52,6 +53,7 @@ class UnitRunner:
         self.unit = LocalUnit(self._env, neighbours)
         self._reporter = UnitReporter(self.unit)
         self._steps = UnitSteps(self.unit, self._reporter, lambda: on_availability(self.unit))
+        self._changes = UnitChanges(self.unit, self._steps)
         self._start_loop()
 
     def _start_loop(self) -> None:
@@ -106,15 +108,12 @@ class UnitRunner:
         if mode is Mode.HOLD and not unit.restarts_in_place:
             return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN
-        if unit.components != unit.config.components:
-            unit.take_over_checks()
-        if unit.components != unit.config.components or (self._restart_requested and follows_table):
-            by_operator, self._restart_requested = self._restart_requested, False
+        if self._restart_requested and follows_table:
+            self._restart_requested = False
             if unit.has_controlled_running:
-                return steps.restart() if by_operator else steps.stop_all()
-            unit.components = unit.config.components
-            unit.held.clear()
-            faults.clear()
+                return steps.restart()
+        if (change := self._changes.next_step()) is not None:
+            return change
         if faults:
             return steps.recover(next(faults[one.name] for one in unit.components if one.name in faults))
         if unit.outdated:
@@ -217,12 +216,15 @@ class UnitRunner:
         # Mark the unit as available at once, so that the units that depend on it keep running while its
         # components are re-adopted.
         unit.is_available = True
+        lacks_earlier = False  # amf.conf has got a step above the running ones
         for component in unit.components:
             if component.name not in held:
+                lacks_earlier |= unit.config.in_order and not component.instance
                 continue
             _, key, number = held[component.name]
             unit.running.add(component.name)
-            if key.removesuffix(PROMOTED_SUFFIX) in (key_of(component), hash_of(component).hex()):
+            keys = key_of(component), hash_of(component).hex()  # the second is that of release 1.3.4
+            if key.removesuffix(PROMOTED_SUFFIX) in keys and not lacks_earlier:
                 if key.endswith(PROMOTED_SUFFIX):
                     unit.agent.promoted = component.name
                 self._env.exit_requests[component.name] = number

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Mapping, Set
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
 from aisexec.config.types.cluster import Component, Group, Kind, Recovery, Unit
+from aisexec.config.types.step_changes import StepChanges, step_changes
 from aisexec.config.types.stop_time import command_timeout
 from aisexec.services.base.programs import StopPlan
 from aisexec.services.failover.amf.drivers import csi_assignments
@@ -177,20 +178,6 @@ class LocalUnit:
                 timeout = command_timeout(one) or self.drivers[one.kind].effective(one).times.terminate
                 self.env.plan_stop(StopPlan(one.name, service, position, after, timeout))
 
-    def take_over_checks(self) -> None:
-        """If a reload has changed only the components' checks, apply the change without stopping them."""
-        old, new, faults = self.components, self.config.components, self.env.faults
-        if [one.setup for one in old] != [one.setup for one in new]:
-            return
-        self.components = new
-        for before, after in zip(old, new, strict=True):
-            if before in self.to_readopt:
-                self.to_readopt[self.to_readopt.index(before)] = after
-            elif after.name in self.running:
-                self.checks.replace(before, after)
-            if after.name in faults:
-                faults[after.name] = faults[after.name]._replace(component=after)
-
     # The configuration and the table.
 
     @property
@@ -346,6 +333,11 @@ class LocalUnit:
         old, new = self.components, self.config.components
         return self.is_busy and old != new and [one.setup for one in old] != [one.setup for one in new]
 
+    def pending_changes(self, reloadable: Mapping[str, Set[str]]) -> StepChanges:
+        """Return what the current amf.conf does to `components`. For `reloadable`, see `step_changes`."""
+        by_step = not self.env.host.context.previous_release
+        return step_changes(self.components, self.config.components, reloadable, by_step=by_step)
+
     @property
     def replica(self) -> Component | None:
         """The promotable component among `components`, if there is one."""
@@ -428,8 +420,7 @@ class LocalUnit:
         if component.kind is Kind.AGENT and component.name in self.running:
             if self.agent.preparing_for is None:
                 return True
-            is_changed = all(one.setup != component.setup for one in self.config.components)
-            if is_changed or self.agent.prepares_in_vain:
+            if component in self.pending_changes({}).stopped or self.agent.prepares_in_vain:
                 return False
         earlier = self.components[: self.components.index(component)] if self.config.in_order else ()
         return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)

@@ -114,7 +114,7 @@ class UnitSteps:
             return
         if not problem:
             unit.escalation.started_at[name] = self._now
-            self._keep_across_restart(component)
+            self.keep_across_restart(component)
             unit.checks.start(component)
             return
         yield from self.stop(component)
@@ -155,10 +155,10 @@ class UnitSteps:
         if component.name in self._unit.running:
             yield from self._unit.drivers[component.kind].readopt(component)
             # Send the key again, because a daemon of release 1.3.4 has left the hash of all settings instead.
-            self._keep_across_restart(component)
+            self.keep_across_restart(component)
             self._unit.checks.start(component)
 
-    def _keep_across_restart(self, component: Component) -> None:
+    def keep_across_restart(self, component: Component) -> None:
         """Tell the guard to keep a component running during a daemon restart.
 
         SA-aware components are excluded, because they would lose their connection to the daemon.
@@ -181,7 +181,7 @@ class UnitSteps:
         unit.agent.promoted = component.name
         # Tell the guard about the promotion before the agent runs. If the daemon restarts during the
         # promotion, the new daemon learns of it from the guard, and does not report the replica as a standby.
-        self._keep_across_restart(component)
+        self.keep_across_restart(component)
         if problem := (yield from unit.agent.change_role(component, "promote")):
             unit.add_fault(component, f"failed to be promoted: {problem}")
         else:
@@ -195,7 +195,7 @@ class UnitSteps:
             yield from self.stop(component)
             unit.agent.promoted = ""
         else:
-            self._keep_across_restart(component)
+            self.keep_across_restart(component)
             unit.checks.schedule(component)
 
     def demotion_before(self, component: Component) -> Steps | None:
@@ -289,8 +289,12 @@ class UnitSteps:
 
     def stop_all(self) -> Steps:
         """Wait for the local units that depend on this unit to stop, then stop this unit's components."""
+        return self.stop_some(self._unit.components)
+
+    def stop_some(self, components: Sequence[Component]) -> Steps:
+        """Like `stop_all`, for some of the unit's components."""
         yield from self._await_dependents()
-        yield from self._stop_in_reverse(self._unit.components)
+        yield from self._stop_in_reverse(components)
 
     def stop_from(self, first: Component) -> Steps:
         """Stop the component `first`. If the unit is `in_order`, also stop all components after it."""

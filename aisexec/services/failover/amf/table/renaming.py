@@ -11,7 +11,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
+from aisexec.config.types.canonical import key_of
 from aisexec.config.types.cluster import Component, Unit
+from aisexec.services.base.programs import Held
 
 _NODE_PART: Final = re.compile(r",safSu=.*(?=,safSg=)")
 
@@ -64,3 +66,14 @@ def with_names(unit: Unit, names: Iterable[str]) -> Unit:
 def with_component_names(unit: Unit, earlier: Iterable[Component]) -> Unit:
     """Return a copy of the unit whose components keep the names that they have in `earlier`."""
     return with_names(unit, (one.name for one in earlier))
+
+
+def under_held_names(unit: Unit, held: Iterable[Held]) -> list[Component]:
+    """Return the components of a unit that the guard holds under other names, with those names."""
+    return [
+        renamed
+        for name, key, _ in held
+        for one in unit.components
+        if without_node(name).partition(",")[2] == without_node(one.name).partition(",")[2]
+        and key_of(renamed := replace(one, name=name)) == key
+    ]

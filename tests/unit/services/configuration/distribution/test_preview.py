@@ -11,7 +11,7 @@ from aisexec.config.types.options import ExecutiveOptions, Reconfiguration
 from aisexec.config.types.quorum import DeviceOptions, QuorumOptions
 from aisexec.services.configuration.distribution import codec
 from aisexec.services.configuration.distribution.messages import Action, Change, File
-from aisexec.services.configuration.distribution.preview import dangers, service_changes
+from aisexec.services.configuration.distribution.preview import Rules, dangers, service_changes
 from tests.harness.failover import described
 from tests.harness.simulated import FAST
 
@@ -24,12 +24,13 @@ BOTH = "service db {\n run = /bin/db\n check = /bin/ok\n}\nservice web {\n run =
         ("service db", "# comment\nservice db", {}),
         ("/bin/db", "/bin/db -v", {"db": Action.RESTART, "web": Action.MAY_RESTART}),
         ("/bin/ok", "/bin/fine", {"db": Action.UPDATE}),
+        ("after = db", "after = db\n migration_threshold = 9", {"web": Action.UPDATE}),
         ("after = db", "after = db\n nodes = beta", {"web": Action.MAY_MOVE}),
         ("service web", "service www", {"web": Action.STOP, "www": Action.START}),
     ],
 )
 def test_effect_on_the_services(old, new, expected):
-    found = service_changes(described(BOTH, 2), described(BOTH.replace(old, new), 2))
+    found = service_changes(described(BOTH, 2), described(BOTH.replace(old, new), 2), Rules({}, True))
     assert {one.service: one.action for one in found} == expected
 
 

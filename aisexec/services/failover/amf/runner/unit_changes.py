@@ -1,0 +1,95 @@
+"""Brings a running unit to its definition in a new amf.conf, and restarts only the steps that need it."""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Component, Kind
+from aisexec.config.types.step_changes import StepChanges, changed_variables
+from aisexec.services.failover.amf.drivers.dispatcher import Steps
+from aisexec.services.failover.amf.drivers.environment import Mode
+from aisexec.services.failover.amf.names import resource_name
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
+from aisexec.services.failover.amf.runner.unit_steps import UnitSteps
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+
+class UnitChanges:
+    """Makes `LocalUnit.components` equal to the configured ones. `step_changes` decides what has to stop."""
+
+    def __init__(self, unit: LocalUnit, steps: UnitSteps) -> None:
+        self._unit = unit
+        self._steps = steps
+
+    def next_step(self) -> Steps | None:
+        """Return the next step of a pending change, or None once the unit has the configured components."""
+        unit = self._unit
+        if unit.components == unit.config.components:
+            return None
+        if unit.has_controlled_running and unit.mode is not Mode.RUN:
+            # The other nodes may not know of a longer stop timeout, and everything stops anyway.
+            return self._steps.stop_all()
+        if unit.to_readopt:
+            return self._steps.readopt(unit.to_readopt.pop())
+        if unit.has_controlled_running:
+            return self._advance()
+        self._finish(unit.pending_changes({}))
+        return None
+
+    def _is_up(self, component: Component) -> bool:
+        return component.name in self._unit.running and self._unit.controls(component)
+
+    def _advance(self) -> Steps:
+        """Stop the affected steps, or else update one of the others, or else finish the change."""
+        unit, reloadable = self._unit, {}
+        wanted = {one.name: one for one in unit.config.components}
+        for old in unit.components:
+            is_sound = self._is_up(old) and old.name not in (*unit.env.faults, *unit.outdated)
+            if is_sound and old.kind is Kind.AGENT and changed_variables(old, wanted.get(old.name, old)):
+                reloadable[old.name] = yield from unit.agent.read_reloadable(old)
+        if unit.mode is not Mode.RUN:
+            return
+        changes = unit.pending_changes(reloadable)
+        if any(map(self._is_up, changes.stopped)):
+            yield from self._steps.stop_some(changes.stopped)
+            return
+        for old in filter(self._is_up, unit.components):
+            if old != changes.kept[old.name] and old.name not in unit.outdated:
+                yield from self._update(old, changes.kept[old.name])
+                return
+        self._finish(changes)
+
+    def _update(self, old: Component, new: Component) -> Steps:
+        """Switch a running step to its new definition, or stop it and those below it if a reload fails."""
+        unit, log = self._unit, self._unit.env.host.context.log
+        if changed_variables(old, new):
+            unit.checks.pause(old)
+            if problem := (yield from unit.agent.reload(new)):
+                log(LOG_WARNING, f"Restarting {resource_name(old.name)} after a failed reload: {problem}")
+                unit.checks.schedule(old)  # maintenance can postpone the stop
+                yield from self._steps.stop_some(unit.pending_changes({}).stopped)
+                return
+            log(LOG_NOTICE, f"Reloaded the parameters of {resource_name(old.name)}")
+        if _stop_settings(old) != _stop_settings(new):
+            yield from unit.drivers[new.kind].update_stop_command(new)
+        # Only now does `runs_outdated` end, so that this node announces no shorter time than its guard has.
+        unit.components = tuple(new if one.name == new.name else one for one in unit.components)
+        unit.plan_stops()
+        if old.setup != new.setup:
+            self._steps.keep_across_restart(new)
+        unit.checks.replace(old, new)
+        if new.name in (faults := unit.env.faults):
+            faults[new.name] = faults[new.name]._replace(component=new)
+
+    def _finish(self, changes: StepChanges) -> None:
+        unit, faults = self._unit, self._unit.env.faults
+        unit.components = unit.config.components
+        unit.held &= changes.kept.keys() & unit.running
+        for name in list(faults):
+            if name in changes.kept:
+                faults[name] = faults[name]._replace(component=changes.kept[name])
+            else:
+                del faults[name]
+        unit.plan_stops()
+
+
+def _stop_settings(component: Component) -> object:
+    return component.times.terminate, component.times.cleanup, component.carries, component.env
