@@ -120,6 +120,17 @@ def _fields(kind: Any, data: Mapping[str, Any], **typed: Any) -> dict[str, Any]:
 
 
 @dataclass(frozen=True)
+class RunningAction(_Record):
+    """An action of a service's step, such as its start, that has been running for more than a second."""
+
+    node: str
+    step: str
+    action: str
+    since: float
+    """The Unix time when it began."""
+
+
+@dataclass(frozen=True)
 class ServiceHealth(_Advised):
     """The health of one service."""
 
@@ -140,12 +151,20 @@ class ServiceHealth(_Advised):
     """True while the cluster is starting, stopping or moving it, so that the state is about to change."""
     failures: dict[str, int] = field(default_factory=dict, kw_only=True, hash=False)
     """The failure count on each member that has one, by node name."""
+    actions: tuple[RunningAction, ...] = field(default=(), kw_only=True)
+    last_failure: str = field(default="", kw_only=True)
+    """The action that has failed in the last attempt to bring it up, while the cluster tries again."""
+    attributes: dict[str, dict[str, str]] = field(default_factory=dict, kw_only=True, hash=False)
+    """The node attributes that the agents of its replicas have set, by node name and attribute name."""
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return the record that `as_json` has described."""
         active, standby = tuple(data["active"]), tuple(data["standby"])
-        return cls(**_fields(cls, data, state=Health(data["state"]), active=active, standby=standby))
+        keys = RunningAction.__dataclass_fields__
+        actions = tuple(RunningAction(*(one[key] for key in keys)) for one in data.get("actions", ()))
+        state = Health(data["state"])
+        return cls(**_fields(cls, data, state=state, active=active, standby=standby, actions=actions))
 
 
 @dataclass(frozen=True)

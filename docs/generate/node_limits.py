@@ -159,7 +159,7 @@ FAILOVER: Final = (
         "The node does not restore that state when it starts.",
     ),
     Limit(
-        "History",
+        "[History](../operating/health.md#the-history)",
         f"{count(events.HISTORY_MAX)} events and {fencing.FENCE_HISTORY_MAX} fence actions;"
         f" {events.HISTORY_SERIES_MAX} events of one kind for a service on a node;"
         f" {events.HISTORY_TEXT_MAX} characters of output",

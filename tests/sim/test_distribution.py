@@ -289,3 +289,13 @@ def commit_whatever_the_verdicts(self, new, decide=Round._decide):
 def test_planted_fault_is_caught(monkeypatch, owner, member, fault, steps, promise):
     monkeypatch.setattr(owner, member, fault)
     assert any(one.startswith(promise) for one in broken_promises(steps))
+
+
+def test_applied_change_is_in_the_history_and_a_preview_is_not():
+    cluster = started()
+    assert apply(cluster, PG, is_check=True).result is Result.VALID
+    assert apply(cluster, PG, "beta").result is Result.APPLIED
+    cluster.pass_time(1)
+    commands = [(one.node, one.text) for one in cluster.events("pg") if one.uid == 0]
+    assert commands == [("beta", "config apply amf.conf")]
+    assert ("db", "alpha", "stop") in [(one.service, one.node, one.action) for one in cluster.events()]

@@ -334,7 +334,8 @@ def test_service_that_waits_for_its_dependency_is_not_shown_as_running(status):
     cluster.pass_time(1)
     assert cluster.running("app") == []
     app = service(cluster, "beta")
-    assert (app.state, app.active, app.reason) == (Health.FAILED, (), "On alpha, program is not running.")
+    assert (app.state, app.active) == (Health.FAILED, ())
+    assert app.reason == "On alpha, program is not running. It waits for db."
     assert "alpha (first choice): should be active (program is not running)" in cluster.why("app")
 
 

@@ -100,7 +100,7 @@ def service_lines(services: Sequence[ServiceHealth], now: float) -> list[Line]:
         )
         for one in ordered
     ]
-    return list(_explained(("SERVICE", "STATE", "ACTIVE", "STANDBY", "SINCE"), rows, ordered))
+    return list(_explained(("SERVICE", "STATE", "ACTIVE", "STANDBY", "SINCE"), rows, ordered, now))
 
 
 def node_lines(nodes: Sequence[NodeHealth]) -> list[Line]:
@@ -110,7 +110,10 @@ def node_lines(nodes: Sequence[NodeHealth]) -> list[Line]:
 
 
 def _explained(
-    head: Sequence[str], rows: Sequence[Sequence[str]], subjects: Sequence[ServiceHealth | NodeHealth]
+    head: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    subjects: Sequence[ServiceHealth | NodeHealth],
+    now: float = 0.0,
 ) -> Iterator[Line]:
     """Yield a table in which each row is followed by its reason and its next step."""
     first, *rest = output.table(head, rows).split("\n")
@@ -122,6 +125,15 @@ def _explained(
         if isinstance(one, ServiceHealth) and one.failures:
             counts = ", ".join(f"{count} on {node}" for node, count in one.failures.items())
             yield Line(f"    Failures: {output.cell(counts)}")
+        if isinstance(one, ServiceHealth):
+            yield from (Line("    " + output.cell(detail)) for detail in _details(one, now))
+
+
+def _details(service: ServiceHealth, now: float) -> Iterator[str]:
+    for one in service.actions:
+        yield f"Running for {ago(now - one.since)} on {one.node}: {one.action} of step {one.step}"
+    for node, values in service.attributes.items():
+        yield f"Attributes on {node}: " + ", ".join(f"{name}={value}" for name, value in values.items())
 
 
 def advice_lines(

@@ -44,5 +44,8 @@ SETTLE_TIME: Final = 2.0
 TRANSITION_TIME: Final = 30.0
 """The same while the cluster is changing the state by itself, and for a node or service that is new."""
 
+MOVE_TIME: Final = 300.0
+"""The same during a planned move, as long as none of its actions has failed."""
+
 LEAVE_TIME: Final = 2.0
 """How long a shutdown waits for the alerts in flight, which another node would otherwise repeat."""

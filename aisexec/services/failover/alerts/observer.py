@@ -16,6 +16,7 @@ from aisexec.services.failover.alerts.held import Held, held_here
 from aisexec.services.failover.alerts.history import AlertHistory
 from aisexec.services.failover.alerts.limits import (
     EVENT_TEXT_MAX,
+    MOVE_TIME,
     SERVICES_PER_STEP,
     SETTLE_TIME,
     TRANSITION_TIME,
@@ -23,6 +24,7 @@ from aisexec.services.failover.alerts.limits import (
 from aisexec.services.failover.alerts.messages import Event, Reported
 from aisexec.services.failover.amf.engine import Amf
 from aisexec.services.failover.amf.health.nodes import node_health
+from aisexec.services.failover.amf.health.progress import is_moving_as_planned
 from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.health.view import View
 from aisexec.services.failover.amf.table.records import ACTIVE
@@ -139,7 +141,15 @@ class Observer:
     def _state(self, subject: str) -> str | None:
         return self._history.reported[subject].state if subject in self._history.reported else None
 
-    def _is_due(self, subject: str, state: str, *, in_transition: bool = False, is_cut: bool = False) -> bool:
+    def _is_due(
+        self,
+        subject: str,
+        state: str,
+        *,
+        in_transition: bool = False,
+        is_cut: bool = False,
+        timeout: float = TRANSITION_TIME,
+    ) -> bool:
         """Return True if a subject has differed from its reported state for long enough.
 
         `is_cut` says that a lost node may be the cause, which is harmless if it is back within its lease.
@@ -152,7 +162,7 @@ class Observer:
             self._settled_since.pop(subject, None)
         elif now >= self._settled_since.setdefault(subject, now) + settle_time:
             return True
-        return state != before and now >= self._differs_since.setdefault(subject, now) + TRANSITION_TIME
+        return state != before and now >= self._differs_since.setdefault(subject, now) + timeout
 
     def _silent(self, subject: str, state: str) -> Change:
         self._differs_since.pop(subject, None)
@@ -301,12 +311,13 @@ class Observer:
         subject, state = HEALTH + health.name, health.state.name
         before = self._state(subject)
         is_cut = health.state is Health.DEGRADED and any(one.awaited for one in view.absences.values())
+        timeout = MOVE_TIME if is_moving_as_planned(view, instance, health) else TRANSITION_TIME
         if before is None and health.state in (Health.HEALTHY, Health.STOPPED):
             kind = EventKind.SERVICE_STARTED if health.state is Health.HEALTHY else EventKind.SERVICE_STOPPED
             yield self._baseline(subject, state, kind, f"{health.name} is {state.lower()}.", health.name)
         elif health.state in (Health.FAILED, Health.UNKNOWN) and _is_left_to_operator(view, instance):
             self._is_due(subject, before or "")  # the time to recover begins when maintenance ends
-        elif self._is_due(subject, state, in_transition=health.in_transition, is_cut=is_cut):
+        elif self._is_due(subject, state, in_transition=health.in_transition, is_cut=is_cut, timeout=timeout):
             if health.state in _PROBLEMS:
                 kind, words = _PROBLEMS[health.state]
                 text = f"{health.name} {words}. {health.reason} {health.next_step}"

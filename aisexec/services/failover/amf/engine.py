@@ -167,12 +167,14 @@ class Amf(Service):
         self._tracking = Tracking(context, status)
         self._requests = Requests(context, local, self._tracking, send)
         self._old_guards = OldGuards(status, send, local)
-        self.health = Observer(context, status, takeover, quorum, durable, local, self._old_guards, disks)
+        self.health = Observer(
+            context, status, takeover, quorum, durable, local, self._old_guards, disks, history
+        )
         """The health model, for status, metrics and alerts."""
         self._dlm_fencing = DlmFencing(context, status, takeover)
         self.commands = Commands(context, status, send, takeover, self.health, self._dlm_fencing, history)
         self._notifications = Notifications(context, publisher, history)
-        self._outages = Outages(context)
+        self._outages = Outages(context, status)
         self.history = history
         self._failback = FailbackTimers(context, status, send)
         self._clients: dict[int, Client] = {}
@@ -369,7 +371,7 @@ class Amf(Service):
             self._tracking.notify_changes()
         self._maintenance.persist_if_changed()
         self._failback.update()
-        self._outages.update(table)
+        self._outages.update(message, time, changed)
         self._notifications.flush(table, time, publish=is_coordinator)
         self.on_units_changed(changed)
 

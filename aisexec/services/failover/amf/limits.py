@@ -22,6 +22,12 @@ The loop is over when the unit has not failed for the same time.
 STATE_ROWS_MAX: Final = 200
 """The most changes of state that one HISTORY request lists. Monitors repeat that request every second."""
 
+SHOWN_ATTRIBUTES_MAX: Final = 8
+"""The most node attributes that the status shows for one replica."""
+
+SHOWN_ATTRIBUTE_TEXT_MAX: Final = 64
+"""The most characters that the status shows of an attribute's name, and of its value."""
+
 SLOW_ACTION_TIME: Final = 1.0
 """Seconds after which the status shows a running action, and the history records even a routine one."""
 

@@ -31,6 +31,7 @@ from aisexec.services.failover.amf.health import observer
 from aisexec.services.failover.amf.health import service as health
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble
+from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
 from aisexec.services.failover.amf.runner.unit import UnitRunner
@@ -43,6 +44,7 @@ from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.fence_topology import Topology
 from aisexec.services.fencing.fencer import FenceConfig
 from aisexec.services.fencing.unfencing import Unfencing
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.decision import Claim
 from aisexec.services.ledger.fences import Fences
 from aisexec_ipc.layouts.amf import HaState
@@ -319,6 +321,16 @@ def _amf_change_restarts_all() -> Patches:
 @mutation("amf-reload-skipped", "a changed parameter is neither reloaded nor restarted", "least restart")
 def _amf_reload_skipped() -> Patches:
     return [(AgentDriver, "reload", lambda self, component: iter(()))]
+
+
+@mutation("history-forgets-actions", "the results of actions are not recorded", "complete history")
+def _history_forgets_actions() -> Patches:
+    return [(ActionRecorder, "on_event", lambda self, event, units: None)]
+
+
+@mutation("history-not-merged", "a node that joins is not told the older events", "complete history")
+def _history_not_merged() -> Patches:
+    return [(History, "_due_backlog", lambda self: ())]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")

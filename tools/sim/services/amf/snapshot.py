@@ -14,6 +14,7 @@ from aisexec.services.failover.amf.health.service import service_health
 from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
 from aisexec.services.failover.amf.table.records import Phase
 from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.history.entries import Entry
 from aisexec_ipc.health import ServiceHealth
 from aisexec_ipc.layouts.amf import Entity, HaState
 from aisexec_tools.sim.services.amf.cluster import COUNTED
@@ -54,6 +55,7 @@ class AmfSnapshot(NamedTuple):
     """The quorum provider's verdict, or True without one. A ring can gain quorum after it has formed."""
     health: tuple[ServiceHealth, ...] = ()
     """What the node reports about each service, or last reported before it noticed that its ring broke."""
+    history: tuple[Entry, ...] = ()
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
@@ -91,6 +93,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfSnapshot:
         follows_fitness=table.all_have_ledger,
         quorate=engine.context.quorate or not engine.context.options.votequorum,
         health=tuple(service_health(view, instance) for instance in cluster.instances),
+        history=tuple(engine.history.store.entries),
     )
 
 

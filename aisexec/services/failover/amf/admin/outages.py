@@ -1,15 +1,22 @@
-"""Measures how long services were without an active unit, for the takeover statistics."""
+"""Measures how long services were down, for the takeover statistics and for the status."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from aisexec.services.base.service import Context
+from aisexec.services.failover.amf.cluster.status import NodeStatus
+from aisexec.services.failover.amf.health.service import is_stopped_on_purpose
+from aisexec.services.failover.amf.messages import AmfMessage, Hello, UnitReport
 from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Presence
 
 
 class Outages:
     """The outage durations that this node has observed, except for services that an operator has stopped."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, status: NodeStatus) -> None:
+        self._status = status
         self._context = context
         self._since: dict[int, float] = {}
         self.lost_at: float | None = None
@@ -24,11 +31,20 @@ class Outages:
     def clear(self) -> None:
         """Discard the outages in progress, because a reload has renumbered the instances."""
         self._since.clear()
+        status = self._status
+        names = {one.name for one in status.table.cluster.instances}
+        status.down_since = {name: time for name, time in status.down_since.items() if name in names}
 
-    def update(self, table: Table) -> None:
+    def update(self, message: AmfMessage, time: int, changed_units: Iterable[int]) -> None:
         """Start timing each instance that has lost its active unit, and stop once it is active again."""
+        table = self._status.table
         begin = self._context.now if self.lost_at is None else self.lost_at
         self.lost_at = None
+        if isinstance(message, Hello):  # a new ring may have another table
+            changed_units = range(len(table.units))
+        elif isinstance(message, UnitReport):
+            changed_units = (*changed_units, message.unit)
+        self._update_down_since(changed_units, round(time / 1e9 - (self._context.now - begin), 3))
         for instance in table.handovers:
             if table.plan[instance]:
                 self._since.setdefault(instance, begin)
@@ -37,3 +53,20 @@ class Outages:
             if instance not in table.handovers:
                 self.last = self._context.now - since
                 self.longest = max(self.longest, self.last)
+
+    def _update_down_since(self, units: Iterable[int], time: float) -> None:
+        """Keep the beginning of each outage until the service works again, over all attempts."""
+        table, down_since = self._status.table, self._status.down_since
+        known = (table.cluster.units[unit] for unit in units if unit < len(table.units))
+        for number in {one for unit in known for one in table.cluster.groups[unit.group].instances}:
+            instance = table.cluster.instances[number]
+            works = any(_works(table, unit) for unit in table.actives(number))
+            if works or is_stopped_on_purpose(table, instance):
+                down_since.pop(instance.name, None)
+            else:
+                down_since.setdefault(instance.name, time)
+
+
+def _works(table: Table, unit: int) -> bool:
+    has_failed = unit in table.troubles and table.troubles[unit].has_failed
+    return not has_failed and table.units[unit].presence is not Presence.RESTARTING

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import cache
 from typing import Final
 
@@ -16,6 +17,7 @@ from aisexec.services.failover.amf.cluster.old_guards import OldGuards
 from aisexec.services.failover.amf.cluster.restarts import restart_warnings
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.cluster.takeover import Takeover
+from aisexec.services.failover.amf.health.agent_attributes import AgentAttributes
 from aisexec.services.failover.amf.health.nodes import node_health
 from aisexec.services.failover.amf.health.problems import problems, stuck_members
 from aisexec.services.failover.amf.health.service import service_health
@@ -24,6 +26,7 @@ from aisexec.services.failover.amf.health.view import Absence, Here, View
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.trouble import NO_REPORT, failure_of, interruption_of
 from aisexec.services.fencing.policy_warning import POLICY_WARNING_KEY
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.charter import Use
 from aisexec_ipc.health import ClusterHealth, DurableHealth, Health, Release, durable_health
 from aisexec_ipc.state_keys import DISK_KEY
@@ -45,6 +48,7 @@ class Observer:
         local: LocalUnits,
         old_guards: OldGuards,
         disks: DiskMonitor,
+        history: History,
     ) -> None:
         self._context = context
         self._status = status
@@ -54,6 +58,7 @@ class Observer:
         self._local = local
         self._old_guards = old_guards
         self._disks = disks
+        self._history = history
         self.is_ring_lost = False
         """True from the start of a membership change until the next configuration."""
 
@@ -65,12 +70,13 @@ class Observer:
         """
         view, name = self.view(), self._context.map.text("totem.cluster_name") or "cluster"
         instances = view.table.cluster.instances if instances is None else instances
+        attributes = AgentAttributes(view.table)
         return ClusterHealth(
             name,
             view.names[view.nodeid],
             view.quorate,
             tuple(node_health(view, nodeid) for nodeid in sorted(view.names)),
-            tuple(service_health(view, instance) for instance in instances),
+            tuple(replace(service_health(view, one), attributes=attributes.of(one)) for one in instances),
             self._durable_health(view),
             tuple(self._warnings(view)),
             (*problems(view, self._ledger), *disk_problems(self._disks.faults, view.names)),
@@ -111,6 +117,8 @@ class Observer:
             disk_suspects=self._takeover.disks.suspects,
             disk_release_of=self.disk_release_of,
             old_guards=self._old_guards.nodes_with,
+            history=self._history,
+            down_since=status.down_since,
             stuck=stuck_members(status, ledger),
             way_out=ledger.explain.way_out,
             unadmitted={

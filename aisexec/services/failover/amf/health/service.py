@@ -8,6 +8,7 @@ from typing import Final
 from aisexec.config.types.cluster import Group, Instance, Redundancy, Unit
 from aisexec.config.types.disks import DISK_REMEDY
 from aisexec.services.failover.amf.health.nodes import SAME_DEFINITIONS, end_maintenance
+from aisexec.services.failover.amf.health.progress import are_dependencies_coming, with_progress
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
     clear_unit,
@@ -48,7 +49,7 @@ ADVISED_MAX: Final = 8
 
 def service_health(view: View, instance: Instance) -> ServiceHealth:
     """Return the health of a service."""
-    return _Service(view, instance).health()
+    return with_progress(view, instance, _Service(view, instance).health())
 
 
 def see_why(service: str) -> Advice:
@@ -79,6 +80,14 @@ def _is_switched_off(table: Table, group: Group, instances: Iterable[int]) -> bo
         or all((Entity.INSTANCE, one) in admin for one in instances)
         or all((Entity.UNIT, one) in admin for one in group.units)
     )
+
+
+def is_stopped_on_purpose(table: Table, instance: Instance) -> bool:
+    """Return True if amf.conf or an operator has stopped a service, or one that it needs."""
+    group = table.cluster.groups[instance.group]
+    needed = reachable(table, group, lambda one: one.beside + one.needs)
+    is_off = _is_switched_off(table, group, [instance.number])
+    return is_off or any(_is_switched_off(table, one, one.instances) for one in needed)
 
 
 def switch_on(table: Table, group: Group, name: str, purpose: str) -> Advice:
@@ -328,7 +337,8 @@ class _Service:
             )
         if missing := table.missing_dependencies(group):
             reason = f"It is not running: it starts after {abbreviate(missing)}."
-            return Verdict(Health.FAILED, reason, see_why(missing[0]), since=since)
+            is_coming = are_dependencies_coming(table, group)
+            return Verdict(Health.FAILED, reason, see_why(missing[0]), since, is_coming)
         if verdict := self._lacks_data():
             return verdict
         obstacles = {unit.number: next(table.obstacles(unit), "") for unit in self.units}

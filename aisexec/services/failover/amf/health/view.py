@@ -10,6 +10,7 @@ from aisexec.config.types.cluster import Group
 from aisexec.services.corosync.quorum import MemberVotes
 from aisexec.services.failover.amf.table.state import Table
 from aisexec.services.fencing.messages import Departure
+from aisexec.services.history.engine import History
 from aisexec.services.ledger.fences import FailedTests
 from aisexec_ipc.health import Health, Release, abbreviate
 from aisexec_ipc.steps import NO_ADVICE, WAIT, Act, Advice, Obstacle, act, bring_back
@@ -87,6 +88,9 @@ class View:
     """Returns the ways to end the wait for an absent node that only proof releases."""
     unadmitted: Mapping[int, Advice]
     """The members that the cluster has not yet agreed to add, and which therefore run nothing."""
+    history: History
+    down_since: Mapping[str, float]
+    """The Unix time at which each service that should work has ceased to, by the DN of its instance."""
     stuck: Mapping[int, Obstacle]
     """The members that cannot stop a service."""
 

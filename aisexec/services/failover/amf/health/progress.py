@@ -1,0 +1,101 @@
+"""Explains why a service is not up yet: its running actions, what it waits for, and its last failure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from aisexec.config.types.cluster import Group, Instance, Unit
+from aisexec.services.failover.amf.health.targets import reachable
+from aisexec.services.failover.amf.health.view import View
+from aisexec.services.failover.amf.table.records import ACTIVE
+from aisexec.services.failover.amf.table.replica_record import DataState
+from aisexec.services.failover.amf.table.state import Table
+from aisexec.services.history.entries import RUN, Entry, describe_action
+from aisexec_ipc.health import NAMED_MAX, Health, RunningAction, ServiceHealth, abbreviate
+from aisexec_ipc.history import EventKind
+from aisexec_ipc.layouts.amf import Presence
+
+
+def with_progress(view: View, instance: Instance, health: ServiceHealth) -> ServiceHealth:
+    """Return the verdict on a service, with the details that explain why it is failed or degraded."""
+    if health.state not in (Health.FAILED, Health.DEGRADED):
+        return health
+    table, group = view.table, view.table.cluster.groups[instance.group]
+    units = [unit for number in group.units if (unit := table.cluster.units[number]).nodeid in table.present]
+    since, reason, last_failure = health.since, health.reason, ""
+    if health.state is Health.FAILED and instance.name in view.down_since:
+        down_since = view.down_since[instance.name]
+        since = min(since or down_since, down_since)
+    if health.in_transition:
+        last_failure = _last_failure(view, units, since or 0.0)
+        failure = f"The last attempt has failed: {last_failure}." if last_failure else ""
+        reason = " ".join(filter(None, (reason, *_waits(view, instance, group, units), failure)))
+    actions = tuple(
+        RunningAction(unit.label, one.step, one.action, one.since / 1e9)
+        for unit in units
+        for one in view.history.running.get(unit.nodeid, ())
+        if one.unit == unit.name
+    )
+    return replace(health, reason=reason, since=since, actions=actions[:NAMED_MAX], last_failure=last_failure)
+
+
+def _waits(view: View, instance: Instance, group: Group, units: Sequence[Unit]) -> Iterator[str]:
+    """Yield a sentence for each thing that keeps a node from starting what it has been assigned."""
+    table, assignments = view.table, view.table.assignments[instance.number]
+    needed = (table.cluster.groups[number] for number in group.needs)
+    down = [one.label for one in needed if _is_down(view, one)]
+    if down and not table.missing_dependencies(group):  # the reason already names those
+        yield f"It waits for {abbreviate(down)}."
+    outdated = [
+        unit.label
+        for unit in units
+        if unit.replica is not None and unit.replica.prepare and not table.has_primary(group)
+        if unit.number in assignments and not assignments[unit.number].done
+        if table.data_state(group, unit.nodeid) is not DataState.CURRENT
+    ]
+    if outdated:
+        yield f"The replica on {abbreviate(outdated)} waits for a primary."
+
+
+def _is_down(view: View, group: Group) -> bool:
+    return any(view.table.cluster.instances[number].name in view.down_since for number in group.instances)
+
+
+def _last_failure(view: View, units: Sequence[Unit], since: float) -> str:
+    """Describe the latest action that has failed after `since`, unless it has been repeated with success."""
+    found: list[tuple[Entry, Unit]] = []
+    for unit in units:
+        succeeded = set()
+        for entry in reversed(view.history.store.series(EventKind.ACTION, unit.name)):
+            if entry.time < since * 1e9:
+                break
+            if not entry.has_failed:
+                succeeded.add((entry.step, entry.action))
+            elif entry.action not in (RUN, "check") and (entry.step, entry.action) not in succeeded:
+                found.append((entry, unit))
+                break
+    latest = max(found, key=lambda pair: pair[0].time, default=None)
+    return "" if latest is None else f"on {latest[1].label}, {describe_action(latest[0])}"
+
+
+def are_dependencies_coming(table: Table, group: Group) -> bool:
+    """Return True if the cluster runs, or is about to run, all the services that `group` starts after."""
+    return all(_is_coming(table, one) for one in reachable(table, group, lambda one: one.needs))
+
+
+def _is_coming(table: Table, group: Group) -> bool:
+    if any(table.units[number].presence is Presence.TERMINATION_FAILED for number in group.units):
+        return False
+    planned = (unit for one in group.instances for unit, role in table.plan[one].items() if role is ACTIVE)
+    return any(table.hosts(table.cluster.units[unit]) <= table.present for unit in planned)
+
+
+def is_moving_as_planned(view: View, instance: Instance, health: ServiceHealth) -> bool:
+    """Return True if a service is down only for a clean move of itself or of one that it starts after."""
+    table, group = view.table, view.table.cluster.groups[instance.group]
+    if not health.in_transition or health.last_failure or not _is_coming(table, group):
+        return False
+    down = (one for one in reachable(table, group, lambda one: one.needs) if _is_down(view, one))
+    moved = (instance.number, *(number for one in down for number in one.instances))
+    return all(one in table.previous_active and table.previous_active[one].quiesced for one in moved)
