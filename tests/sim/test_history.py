@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from aisexec.config.types.cluster import SHIPPED_SCRIPTS
 from aisexec.services.history import limits
 from aisexec.services.history.engine import History
 from aisexec_ipc.history import EventKind
@@ -86,6 +87,17 @@ def test_planned_move_records_its_actions_and_no_failure():
     assert (new[0].kind, new[0].text, new[0].uid) == (EventKind.COMMAND, f"service move db {target}", 0)
     assert [(one.node, one.action) for one in new if one.action] == [(source, "demote"), (target, "promote")]
     assert not failures(cluster)
+
+
+def test_shipped_script_and_systemd_unit_are_recorded_under_the_names_of_their_actions():
+    web = "service web {\n unit = nginx.service\n}\n"
+    cluster = Failover(DB.replace("/bin/follow", min(SHIPPED_SCRIPTS)) + web, 2)
+    for node in cluster.nodes.values():
+        node.machine.agent_environment = {"HA_SBIN_DIR": "/usr/lib/aisexec"}
+    cluster.start().pass_time(SHARED)
+    assert {(one.service, one.action) for one in cluster.events() if one.action} == {
+        ("db", "prepare"), ("db", "start"), ("db", "promote"), ("web", "start"),
+    }  # fmt: skip
 
 
 def test_each_failed_check_is_recorded_and_passing_ones_are_not(commands):

@@ -27,17 +27,22 @@ def action_name(component: Component, command: Command, check: Command | None) -
     """
     if command.argv == NO_OPERATION:
         return SETUP
-    known = {
-        component.cleanup: STOP, component.terminate: STOP, component.instantiate: START,
-        component.prepare: "prepare",
-    }  # fmt: skip
+    if command.argv[:2] == ("systemctl", "show"):
+        return PROBE
     if ocf.component_of(command) and component.instantiate[:1] == command.argv[-2:-1]:
         if command.argv[-1] != "monitor":
             return command.argv[-1]
         return PROBE if command.env.get(f"{META}interval") == "0" else CHECK
     if check is not None and command.argv == check.argv:
         return CHECK
-    return known.get(command.argv) or command.argv[0].rpartition("/")[2]
+    known = {component.cleanup: STOP, component.terminate: STOP, component.instantiate: START}
+    words = _without_paths(command.argv)
+    return known.get(command.argv) or ("prepare" if words == _without_paths(component.prepare) else words[0])
+
+
+def _without_paths(argv: tuple[str, ...]) -> tuple[str, ...]:
+    """Return a command without the directories of its words, which a driver adds to the shipped scripts."""
+    return tuple(word.rpartition("/")[2] for word in argv)
 
 
 def outcome_of(result: Ran | Ended, *, is_agent: bool, has_failed: bool) -> str:
