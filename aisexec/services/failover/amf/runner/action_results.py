@@ -9,13 +9,14 @@ from aisexec.config.types.cluster import META, Component
 from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
+from aisexec.services.failover.amf.drivers.systemd import SHOW_START_TIMEOUT
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
 
 START, STOP, CHECK, PROBE = "start", "stop", "check", "probe"
 
 SETUP: Final = "setup"
-"""The name of a command that only passes something to the guard."""
+"""The name of a command that only passes something to the guard, or reads a setting."""
 
 _URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]*:)[^\s/@]+@")
 
@@ -25,7 +26,7 @@ def action_name(component: Component, command: Command, check: Command | None) -
 
     A command that is none of the component's is named after its program. Its arguments could be secret.
     """
-    if command.argv == NO_OPERATION:
+    if command.argv == NO_OPERATION or command.argv[:-1] == SHOW_START_TIMEOUT:
         return SETUP
     if command.argv[:2] == ("systemctl", "show"):
         return PROBE
