@@ -69,6 +69,16 @@ def test_maintenance_ends_although_the_disk_of_one_member_is_full():
     assert cluster.runs("web", "beta")
 
 
+def test_maintenance_that_too_few_disks_have_is_not_acknowledged_while_a_ring_forms():
+    cluster = running()
+    for name in ("beta", "gamma"):
+        cluster.node(name).disk.fill(3600)
+    cluster.later(0.5, cluster.node("gamma").leave)
+    cluster.later(1.0, cluster.node("gamma").start)
+    cluster.profile = replace(cluster.profile, latency=0.01)  # the synchronisation outlasts a poll
+    assert "not enough nodes have stored it" in cluster.order(Operation.MAINTENANCE_ON, "cluster")
+
+
 @pytest.mark.parametrize("late", ["gamma", "delta"])
 def test_three_intact_disks_of_five_serve_beside_a_new_one(late):
     cluster = running(5)

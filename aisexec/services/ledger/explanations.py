@@ -314,7 +314,8 @@ class Explanations:
         for that member.
         """
         ring, charters = self._facts.ring, self._facts.memory.charters
-        return nodeid not in ring.statuses or Use.SERVICES in charters.unleased_for(nodeid)
+        is_known = ring.is_synchronised or not self._context.options.votequorum
+        return (is_known and nodeid not in ring.statuses) or Use.SERVICES in charters.unleased_for(nodeid)
 
     # Forecasts.
 

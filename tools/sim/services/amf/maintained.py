@@ -55,4 +55,8 @@ def _is_unacknowledged(history: History, stop: Notified) -> bool:
         for call in program.calls.values()
         if call.request == "amf.order" and call.about[:2] in commands and call.called.at < stop.at
     ]
-    return bool(answers) and not any(one and one.error == CsError.OK and one.at < began for one in answers)
+    succeeded = [bool(one and one.error == CsError.OK and one.at < began) for one in answers]
+    for one in history.logbook:
+        if isinstance(one, Command) and one.argv[1:3] == ("maintenance", "on") and one.at < stop.at:
+            succeeded.append(not one.status and one.until < began)
+    return bool(succeeded) and not any(succeeded)
