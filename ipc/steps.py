@@ -66,7 +66,7 @@ class Fact(StrEnum):
     NEWEST = "newest"
     """No other replica has newer data than the node's."""
     WORK_DONE = "work_done"
-    """The work for which the nodes are in maintenance is done."""
+    """The work for which the nodes or the service are in maintenance is done."""
 
 
 @dataclass(frozen=True)

@@ -74,7 +74,7 @@ def test_an_operators_day(tmp_path: Path) -> None:
             assert "saf" not in shown
 
         aisctl(first, "maintenance on")
-        assert ask(second, "maintenance") == {"cluster": True, "nodes": []}
+        assert ask(second, "maintenance") == {"cluster": True, "nodes": [], "services": []}
         assert "has not stopped" in ask(first, "service stop web", 1)["error"]
         aisctl(first, "service start web")
         aisctl(first, "maintenance off")

@@ -668,6 +668,7 @@ SHOWS: dict[str, Plan] = {
     "amf-told-again": parse(AMF_DIES_AT_MOVE),
     "amf-failed-step-alone": parse(AMF_STEP_DIES),
     "amf-no-rest": parse(AMF_MAINTENANCE),
+    "amf-owner-overruled": parse(AMF_MAINTENANCE.replace(" cluster", " safSi=two,safApp=two")),
     "amf-disk-after-lease": parse(AMF_DISK_STAYS_MOUNTED),
     "amf-disk-stays-free": parse(AMF_DISK_AFTER_RETURN),
     "amf-mount-forgotten": parse(AMF_UNMOUNT_FAILS),

@@ -15,10 +15,13 @@ from aisexec_tools.aisctl.entities import (
     Seconds,
     active_nodes,
     complete_node,
+    complete_service,
     connect,
     find_host,
     find_node,
+    find_service,
     is_settled,
+    short_name,
     waiting_options,
 )
 from aisexec_tools.aisctl.output import CommandError
@@ -28,7 +31,12 @@ from aisexec_tools.common.health import Release, abbreviate, read_health, takeov
 from libais.amf_admin import Admin, Entity, HaState, Operation, RefusedError, Row
 
 MAINTENANCE_NOTE: Final = "maintenance"
-"""The note that the daemon puts on the cluster or a node in maintenance mode."""
+"""The note that the daemon puts on the cluster, a node or a service in maintenance mode."""
+
+NOT_COVERED: Final = (
+    "if the node is lost or cut off, it stops the service's units and agents, and another node takes over."
+    " Programs that you start by hand are not covered: they keep running, so the service could run twice"
+)
 
 node_argument = click.argument("node", shell_complete=complete_node)
 optional_node = click.argument("node", required=False, shell_complete=complete_node)
@@ -211,25 +219,41 @@ def _released(nodeid: int) -> Condition:
 @click.command()
 @click.argument("switch", metavar="[on|off]", type=click.Choice(["on", "off"]), required=False)
 @optional_node
+@click.option("--service", metavar="SERVICE", shell_complete=complete_service, help="For this service only.")
 @waiting_options
-def maintenance(switch: str | None, node: str | None, no_wait: bool, timeout: float) -> int:
-    """Turn maintenance mode on or off, for one node or the cluster. Without arguments, show where it is on.
+def maintenance(
+    switch: str | None, node: str | None, service: str | None, no_wait: bool, timeout: float
+) -> int:
+    """Turn maintenance mode on or off, for the cluster, a node or a service. Without arguments, show it.
 
     In maintenance mode nothing is started, stopped or moved, so you can work on services by hand. It cannot
     be turned on if absent nodes could get quorum without knowing of it. When it is turned off, running
     services keep running.
+
+    With --service, the cluster only stops checking and restarting that service. It still fails over from a
+    lost node, which stops its units and agents first. Programs that you start by hand are not covered.
     """
+    if service is not None and (node is not None or switch is None):
+        raise click.UsageError("--service needs on or off, and no node.", click.get_current_context())
     with connect() as amf:
         rows = amf.entities()
         if switch is None:
             found = [row for row in rows if row.note == MAINTENANCE_NOTE]
             nodes = [row.label for row in found if row.entity is Entity.NODE]
             is_on = any(row.entity is Entity.CLUSTER for row in found)
-            where = ", ".join(["the cluster"] * is_on + nodes)
+            services = sorted({short_name(row.of) for row in found if row.entity is Entity.INSTANCE})
+            where = ", ".join(["the cluster"] * is_on + nodes + [f"the service {one}" for one in services])
             text = f"Maintenance mode is on for {where}." if where else "Maintenance mode is off."
-            output.result({"cluster": is_on, "nodes": nodes}, text)
+            output.result({"cluster": is_on, "nodes": nodes, "services": services}, text)
             return output.OK
-        name = "cluster" if node is None else find_host(rows, node).name
-        request = Request(amf, name, no_wait, timeout)
+        if service is not None:
+            instance = find_service(rows, service)[0]
+            name, label = instance.name, short_name(instance.of)
+        else:
+            name = label = "cluster" if node is None else find_host(rows, node).name
+        request = Request(amf, label, no_wait, timeout)
         request.send(Operation.MAINTENANCE_ON if switch == "on" else Operation.MAINTENANCE_OFF, name)
-        return request.finish(f"Maintenance mode is {switch} for {name if node else 'the cluster'}.")
+        if service is not None and switch == "on":
+            output.warn(NOT_COVERED)
+        where = label if node or service else "the cluster"
+        return request.finish(f"Maintenance mode is {switch} for {where}.")

@@ -154,6 +154,8 @@ _READY, _UNLEASED = 1, 2
 _FAILBACK_MASK, _HAS_FAILED, _IS_CHOSEN = 3, 4, 8
 # Values of `flags` in the extra CLUSTER entries, which carry `Table.admin_stamps` and `Table.leftovers`.
 _STATE_STAMP, _MAINTENANCE_STAMP, _FLOOR, _LEFTOVER = 1, 2, 3, 4
+# A flag of the snapshot entry UNIT: the unit's group is in `Table.maintained`. Release 1.5.0 ignores it.
+_MAINTAINED = 1
 
 
 class _Fields(NamedTuple):
@@ -434,8 +436,9 @@ def snapshot(table: Table) -> Iterator[SnapshotEntry]:
             yield entry(kind.NODE, unit=nodeid, detail=detail, flags=unleased, text=node.fault)
     for number, unit in enumerate(table.units):
         marks = unit.failback | _HAS_FAILED * unit.has_failed | _IS_CHOSEN * unit.is_chosen
-        if unit.since or unit.fault or marks or unit.presence is not Presence.UNINSTANTIATED:
-            yield entry(kind.UNIT, number, 0, unit.presence, number=marks, since=unit.since, text=unit.fault)
+        flags = _MAINTAINED * (table.cluster.units[number].group in table.maintained)
+        if unit.since or unit.fault or marks or flags or unit.presence is not Presence.UNINSTANTIATED:
+            yield entry(kind.UNIT, number, 0, unit.presence, flags, marks, unit.since, unit.fault)
         for component, nodeid in unit.registered_on.items():
             yield entry(kind.REGISTRATION, number, component, number=nodeid)
     for instance, units in enumerate(table.assignments):
@@ -485,6 +488,8 @@ def restore(table: Table, entries: Iterable[SnapshotEntry]) -> None:
                 table.units[unit] = state = UnitState(Presence(detail), text, since=since)
                 state.has_failed, state.is_chosen = bool(number & _HAS_FAILED), bool(number & _IS_CHOSEN)
                 state.failback = Failback(number & _FAILBACK_MASK)
+                if flags & _MAINTAINED:
+                    table.maintained |= {table.cluster.units[unit].group}
             case EntryKind.REGISTRATION:
                 table.units[unit].registered_on[instance] = number
             case EntryKind.ASSIGNMENT:

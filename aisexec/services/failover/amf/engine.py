@@ -606,6 +606,7 @@ class Amf(Service):
             table.failures.clear()
         if merged and winner is not None:
             self._merge(winner)
+        self._maintenance.on_new_ring()
         if not table.all_have_ledger:
             table.admin_stamps = Stamps(table.admin_time)
             forget_preferences(table)

@@ -161,6 +161,11 @@ def _amf_same_file_same_table() -> Patches:
     return [(TableSync, "on_reload", lambda self: None)]
 
 
+@mutation("amf-owner-overruled", "a service is restarted during its own maintenance", "service maintenance")
+def _amf_owner_overruled() -> Patches:
+    return [(LocalUnit, "is_left_to_owner", False)]
+
+
 @mutation("amf-no-rest", "a failed component is restarted during maintenance", "maintenance")
 def _amf_no_rest() -> Patches:
     def mode(self: LocalUnit) -> Mode:

@@ -44,7 +44,7 @@ class AmfSnapshot(NamedTuple):
     digest: int = 1
     """The digest of the node's amf.conf, or 0 if it differs from the cluster's."""
     suspended: frozenset[str] = frozenset()
-    """The services that are locked as a whole, or that have a unit on a node in maintenance."""
+    """The services that are locked or in maintenance, or that have a unit on a node in maintenance."""
     locked: Mapping[str, int] = MappingProxyType({})
     """The number of units of each service that would be usable if they or their nodes were not locked."""
     without_data: frozenset[str] = frozenset()
@@ -142,12 +142,15 @@ def _settings(table: Table) -> Iterator[tuple[str, str]]:
             yield "locked", f"node{number}" if entity is Entity.NODE else "cluster"
     for nodeid in table.maintenance:
         yield "maintenance", f"node{nodeid}" if nodeid else "cluster"
+    for number in (one for group in table.maintained for one in cluster.groups[group].instances):
+        yield "maintenance", cluster.instances[number].name
 
 
 def _is_suspended(table: Table, instance: Instance) -> bool:
     whole = (Entity.CLUSTER, 0), (Entity.GROUP, instance.group), (Entity.INSTANCE, instance.number)
     nodes = (table.cluster.units[number].nodeid for number in table.cluster.groups[instance.group].units)
-    return any(one in table.admin for one in whole) or any(map(table.is_in_maintenance, nodes))
+    is_maintained = instance.group in table.maintained or any(map(table.is_in_maintenance, nodes))
+    return is_maintained or any(one in table.admin for one in whole)
 
 
 def _is_locked(table: Table, unit: Unit) -> bool:

@@ -8,7 +8,8 @@ from typing import Final
 from aisexec_tools.sim.checkers.calls import programs
 from aisexec_tools.sim.checkers.index import name
 from aisexec_tools.sim.cluster.history import Ended, History, Notified, Started, Violation
-from aisexec_tools.sim.services.amf.cluster import STEPS
+from aisexec_tools.sim.services.amf.cluster import REPLICATED, SERVICES, STEPS
+from aisexec_tools.sim.services.amf.left_alone import instance_name
 
 PROPERTY = "held restarts"
 
@@ -28,7 +29,7 @@ def check(history: History) -> None:
     """
     if history.corrupted or not history.records:
         return
-    maintained_at = _first_maintenance(history)
+    maintained_at = {service: _first_maintenance(history, service) for service in STEPS}
     running: dict[tuple[int, str], set[str]] = {}
     died: dict[tuple[int, str], Notified] = {}
     up_since: dict[int, float] = {}
@@ -37,7 +38,7 @@ def check(history: History) -> None:
         for key, death in died.items():
             since = max(death.at, up_since.get(key[0], inf))
             until = since + RESTART_TIME
-            is_due = until < min(record.at, maintained_at) and running[key] and key not in unstoppable
+            is_due = until < min(record.at, maintained_at[key[1]]) and running[key] and key not in unstoppable
             if is_due and not any(begin < until and since < end for begin, end, _ in history.pauses):
                 text = f"{name(death.incarnation)} holds {key[1]!r} but does not restart {death.content[0]!r}"
                 raise Violation(PROPERTY, text, (death,))
@@ -56,8 +57,9 @@ def check(history: History) -> None:
                 died[key] = record
 
 
-def _first_maintenance(history: History) -> float:
-    """Return when an operator first asked for maintenance, in which nothing is restarted."""
+def _first_maintenance(history: History, service: str) -> float:
+    """Return when an operator first asked for maintenance, in which the service is not restarted."""
     calls = (call for program in programs(history, "amf") for call in program.calls.values())
     asked = (call for call in calls if call.request == "amf.order" and call.about[0] == "maintenance_on")
-    return min((call.called.at for call in asked), default=inf)
+    others = {instance_name(one) for one in (*SERVICES, *REPLICATED) if one != service}
+    return min((call.called.at for call in asked if call.about[1] not in others), default=inf)

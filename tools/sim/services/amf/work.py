@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from aisexec_tools.sim.plans.step import Step, Times, Worker
 from aisexec_tools.sim.services.amf.cluster import MEMBERS, REPLICATED, SA_AWARE, SERVICES
+from aisexec_tools.sim.services.amf.left_alone import instance_name
 
 CALLBACKS = ("start", "active", "standby", "quiesced", "quiescing", "remove", "healthcheck", "terminate")
 """The callbacks into which a fault can be injected."""
@@ -57,7 +58,20 @@ def draw_work(worker: Worker) -> list[Step]:
         steps.append(worker.step("amf.restart", draw.choice(("kill", "upgrade"))))
     if draw.random() < 0.3:
         steps += _maintenance(worker)
+    if draw.random() < 0.2:
+        steps += _service_maintenance(worker)
     return steps
+
+
+def _service_maintenance(worker: Worker) -> list[Step]:
+    """Return steps that turn maintenance on and off for one service, whose owner stops it meanwhile."""
+    service, begin = worker.random.choice((*SERVICES, *REPLICATED)), worker.at()
+    entity = instance_name(service)
+    return [
+        worker.step("amf.order", "maintenance_on", entity, at=begin),
+        worker.step("amf.kill", service, at=round(begin + MAINTENANCE_TIME / 4, 4)),
+        worker.step("amf.order", "maintenance_off", entity, at=round(begin + MAINTENANCE_TIME, 4)),
+    ]
 
 
 def _maintenance(worker: Worker) -> list[Step]:

@@ -191,7 +191,8 @@ class Commands:
             return Verdict(CsError.NOT_EXIST, f"there is no {name if target is None else destination}")
         if self._ledger.has_provider and not self._context.quorate:
             return Verdict(CsError.BAD_OPERATION, NO_QUORUM)
-        needs_lease = self._ledger.decision.may_be_replaced(Use.SERVICES)
+        is_for_nodes = target.entity in (Entity.CLUSTER, Entity.NODE)  # a service keeps its lease
+        needs_lease = is_for_nodes and self._ledger.decision.may_be_replaced(Use.SERVICES)
         if operation is Operation.MAINTENANCE_ON and needs_lease and not self._ledger.explain.can_lift_leases:
             absent = sorted(self._context.options.addresses.keys() - self._ledger.members)
             names = ", ".join(map(self._ledger.fences.name_of, absent)) or "the absent nodes"

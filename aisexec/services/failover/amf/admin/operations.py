@@ -10,8 +10,13 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Unit
+from aisexec.services.failover.amf.admin.service_maintenance import (
+    disturbed_maintenance,
+    obstacle_to_maintenance,
+    service_of,
+)
 from aisexec.services.failover.amf.messages import AdminCommand
-from aisexec.services.failover.amf.names import in_words, units_of
+from aisexec.services.failover.amf.names import EntityRef, in_words, units_of
 from aisexec.services.failover.amf.table import updates
 from aisexec.services.failover.amf.table.fitness import assess, shortfalls
 from aisexec.services.failover.amf.table.preferences import follower_problems, note_operator_move
@@ -61,6 +66,12 @@ def validate_request(table: Table, command: AdminCommand) -> Verdict:
 
 def validate(table: Table, command: AdminCommand) -> Verdict:
     """Return whether a command can be applied to the table. The result is the same on all nodes."""
+    verdict = _validate_operation(table, command)
+    reason = disturbed_maintenance(table, command) if verdict.error is CsError.OK else ""
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else verdict
+
+
+def _validate_operation(table: Table, command: AdminCommand) -> Verdict:
     operation, target, _ = command
     if operation in _STATE_CHANGES:
         state, (allowed_in, result) = table.admin_state(*target), _STATE_CHANGES[operation]
@@ -77,12 +88,19 @@ def validate(table: Table, command: AdminCommand) -> Verdict:
             faults.append(table.nodes[target.number].fault)
         return _OK if any(faults) else Verdict(NO_OP, "there is no failure to clear")
     elif operation in _MAINTENANCE:
-        if target.entity not in (Entity.CLUSTER, Entity.NODE):
-            return Verdict(CsError.INVALID_PARAM, "maintenance applies only to a node or the cluster")
-        is_on = target.number in table.maintenance
-        if is_on is (operation is Operation.MAINTENANCE_ON):
-            return Verdict(NO_OP, f"maintenance is already {'on' if is_on else 'off'}")
+        return _validate_maintenance(table, target, turns_on=operation is Operation.MAINTENANCE_ON)
     return _OK
+
+
+def _validate_maintenance(table: Table, target: EntityRef, *, turns_on: bool) -> Verdict:
+    group = service_of(table, target)
+    if group is None and target.entity not in (Entity.CLUSTER, Entity.NODE):
+        return Verdict(CsError.INVALID_PARAM, "maintenance applies only to a service, a node or the cluster")
+    is_on = target.number in table.maintenance if group is None else group.number in table.maintained
+    if is_on is turns_on:
+        return Verdict(NO_OP, f"maintenance is already {'on' if is_on else 'off'}")
+    reason = obstacle_to_maintenance(table, group) if group is not None and turns_on else ""
+    return Verdict(CsError.BAD_OPERATION, reason) if reason else _OK
 
 
 def _validate_swap(table: Table, command: AdminCommand) -> Verdict:
@@ -171,6 +189,8 @@ def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
     if validate(table, command).error is not CsError.OK:
         return False
     operation, target, _ = command
+    if operation in _MAINTENANCE and (service := service_of(table, target)) is not None:
+        target = EntityRef(Entity.GROUP, service.number)
     if operation in _STATE_CHANGES or operation in _MAINTENANCE:
         table.admin_time = max(table.admin_time + 1, time)
         changed = Stamps(0, {Setting(operation in _MAINTENANCE, *target): table.admin_time})
@@ -198,8 +218,9 @@ def apply_command(table: Table, command: AdminCommand, time: int) -> bool:
             updates.repair_unit(table, unit)
         if target.entity is Entity.NODE:
             updates.set_node_fault(table, target.number, "")
-    elif operation is Operation.MAINTENANCE_ON:
-        updates.set_maintenance(table, table.maintenance | {target.number})
-    elif operation is Operation.MAINTENANCE_OFF:
-        updates.set_maintenance(table, table.maintenance - {target.number})
+    elif operation in _MAINTENANCE and target.entity is Entity.GROUP:
+        # `validate` has refused a command that changes nothing, so this one reverses the setting.
+        updates.set_maintained(table, table.maintained ^ {target.number})
+    elif operation in _MAINTENANCE:
+        updates.set_maintenance(table, table.maintenance ^ {target.number})
     return True

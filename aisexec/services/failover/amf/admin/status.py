@@ -53,8 +53,9 @@ def status_rows(
         )  # fmt: skip
     for instance in cluster.instances:
         group = cluster.groups[instance.group]
+        note = "maintenance" if group.number in table.maintained else "" if group.enabled else "disabled"
         yield Row(
-            Entity.INSTANCE, instance.name, instance.label, group.name, "" if group.enabled else "disabled",
+            Entity.INSTANCE, instance.name, instance.label, group.name, note,
             admin=table.admin_state(Entity.INSTANCE, instance.number) if group.enabled else Admin.LOCKED,
         )  # fmt: skip
         for number, assignment in table.assignments[instance.number].items():

@@ -13,7 +13,7 @@ from aisexec.services.failover.amf.messages import LOW_32_BITS, AdminState, Leas
 from aisexec.services.failover.amf.table.admin_state import (
     ADMIN_STATE_FILE,
     has_news,
-    is_in_maintenance_by_file,
+    maintenance_by_file,
     pack_admin_state,
 )
 from aisexec.totem.types import LOG_WARNING
@@ -34,6 +34,8 @@ class Maintenance:
 
         After a restart or a merge, the table might not say so yet.
         """
+        self.stored_groups: frozenset[str] = frozenset()
+        """The same for single services: the names of the groups that are in maintenance."""
 
     def read(self) -> bool:
         """Read the state file, and return True if this node is in maintenance.
@@ -41,8 +43,19 @@ class Maintenance:
         If the file and the table disagree, the newer setting decides. The table is not changed.
         """
         stored = self._context.machine.load(ADMIN_STATE_FILE)
-        self.is_stored_as_on = is_in_maintenance_by_file(self._status.table, stored, self._status.nodeid)
+        table, nodeid = self._status.table, self._status.nodeid
+        self.is_stored_as_on, self.stored_groups = maintenance_by_file(table, stored, nodeid)
         return self.is_stored_as_on
+
+    def on_new_ring(self) -> None:
+        """End the maintenance of single services if a member runs release 1.5.0, which does not know it."""
+        table = self._status.table
+        if table.has_previous_release and table.maintained:
+            names = ", ".join(table.cluster.groups[number].label for number in sorted(table.maintained))
+            text = f"The maintenance of {names} has ended, because a member runs a release before 1.6.0"
+            self._context.log(LOG_WARNING, text)
+            table.maintained = frozenset()
+            self.persist()
 
     def _current_confirmation(self, nodeid: int) -> LeaseConfirmed:
         return LeaseConfirmed(self._status.ring_seq, nodeid, self._status.table.admin_time & LOW_32_BITS)
@@ -80,7 +93,7 @@ class Maintenance:
     def _version(self) -> object:
         """A value that changes whenever the state file may have to change."""
         table = self._status.table
-        return table.admin_time, table.admin_stamps, table.unleased, table.cluster.digest
+        return table.admin_time, table.admin_stamps, table.maintained, table.unleased, table.cluster.digest
 
     def persist(self) -> None:
         """Write the administrative state and the unleased nodes to the state file."""

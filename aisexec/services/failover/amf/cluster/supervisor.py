@@ -117,6 +117,7 @@ class Supervisor:
             host.mode = Mode.STOP
         is_barred = self._unfencing.is_pending or self.maintenance.is_stored_as_on
         host.is_supervising = host.mode is Mode.HOLD and not is_barred
+        host.stored_maintenance = self.maintenance.stored_groups
         barred = self._bar_disks()
         released = host.mode is Mode.RUN and self.barrier.release(self._takeover.lost, barred)
         return released or (host.mode, host.is_supervising) != before

@@ -49,6 +49,8 @@ class Host:
 
     The guard still stops those components when the lease expires.
     """
+    stored_maintenance: frozenset[str] = frozenset()
+    """The names of the groups that the state file puts in maintenance. A new daemon's table lacks them."""
     is_back_late: bool = False
     """True if the guard had been without a daemon for HANDOVER_TIMEOUT or longer when this daemon started.
 

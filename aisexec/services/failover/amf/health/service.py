@@ -12,6 +12,7 @@ from aisexec.services.failover.amf.health.progress import are_dependencies_comin
 from aisexec.services.failover.amf.health.targets import (
     NO_VOTE,
     clear_unit,
+    end_service_maintenance,
     reachable,
     remedy,
     repair_shortfall,
@@ -138,6 +139,7 @@ class _Service:
             or self._on_lost_node()
             or self._stopped_on_purpose()
             or self._not_running()
+            or self._left_to_owner()
             or self._broken()
             or self._under_old_guard()
             or self._unprotected(spares, problems)
@@ -381,6 +383,12 @@ class _Service:
         advice = remedy(view, (unit for unit in self.units if unit.nodeid in awaited)) | Advice.of(promote)
         reason = f"No replica is promoted, because {view.named(awaited)} may have newer data."
         return Verdict(Health.FAILED, reason, advice, self._lost_since(awaited))
+
+    def _left_to_owner(self) -> Verdict | None:
+        if self.group.number not in self.table.maintained:
+            return None
+        reason = f"It is in maintenance on {self._where(self.active)}: it is neither checked nor restarted."
+        return Verdict(Health.UNKNOWN, reason, end_service_maintenance(self.group))
 
     def _broken(self) -> Verdict | None:
         """Return the verdict if an active unit does not work.

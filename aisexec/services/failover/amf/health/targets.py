@@ -12,7 +12,7 @@ from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec.services.failover.amf.table.state import Table
 from aisexec_ipc.layouts.amf import Entity
-from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, act, aisctl
+from aisexec_ipc.steps import NAMED_MAX, NO_ADVICE, Act, Advice, Condition, Fact, act, aisctl
 
 NO_VOTE: Final = "the node has no quorum, because the quorum device does not vote for it"
 NOT_ADMITTED: Final = "the cluster has not yet agreed to add the node"
@@ -34,6 +34,12 @@ def reachable(table: Table, group: Group, edges: Callable[[Group], Iterable[int]
                 seen.add(number)
                 waiting.append(table.cluster.groups[number])
                 yield waiting[-1]
+
+
+def end_service_maintenance(group: Group) -> Advice:
+    """Return the advice for a service that is in maintenance by itself."""
+    given = Condition(Fact.WORK_DONE)
+    return Advice.of(aisctl("maintenance", "off", "--service", group.label, given=given))
 
 
 def takeover_problem(view: View, unit: Unit) -> str:

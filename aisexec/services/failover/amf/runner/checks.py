@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any
 
 from aisexec.config.types.cluster import Component, Kind
@@ -17,8 +17,13 @@ from aisexec.services.failover.amf.drivers.systemd import is_systemd_check, watc
 class Checks:
     """Runs each component's check command periodically, except where systemd reports failures itself."""
 
-    def __init__(self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver]) -> None:
+    def __init__(
+        self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver], is_suspended: Callable[[], bool]
+    ) -> None:
         self._env = env
+        self._is_suspended = is_suspended
+        self._postponed: dict[str, Component] = {}
+        """The components whose check became due while checks were suspended, by name."""
         self._drivers = drivers
         self._pending: dict[int, Component] = {}
         """The monitored components, keyed by the request number of their timer or of their running check."""
@@ -35,12 +40,14 @@ class Checks:
     def clear(self) -> None:
         """Cancel all checks."""
         self._pending.clear()
+        self._postponed.clear()
         self._watched.clear()
         self._failures.clear()
         self.problems.clear()
 
     def start(self, component: Component) -> None:
         """Begin monitoring a component that is now running."""
+        self.pause(component)
         self.schedule(component)
         if component.systemd_unit:
             watch_systemd_unit(self._env, component)
@@ -48,6 +55,7 @@ class Checks:
     def pause(self, component: Component) -> None:
         """Cancel a component's next check, and ignore the result of one that is running."""
         name = component.name
+        self._postponed.pop(name, None)
         self._pending = {number: other for number, other in self._pending.items() if other.name != name}
 
     def schedule(self, component: Component) -> None:
@@ -55,6 +63,12 @@ class Checks:
         check = self._drivers[component.kind].effective(component).check
         if check is not None and not (component.name in self._watched and is_systemd_check(check.argv)):
             self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
+
+    def resume(self) -> None:
+        """Run the checks that became due while checks were suspended."""
+        while self._postponed:
+            _, component = self._postponed.popitem()
+            self._pending[self._env.host.dispatcher.call_later(self._env.waiter, 0.0)] = component
 
     def stop(self, component: Component) -> None:
         """Stop monitoring a component."""
@@ -87,6 +101,9 @@ class Checks:
         driver = self._drivers[component.kind]
         check = driver.effective(component).check
         if component.name not in running or check is None:
+            return None
+        if self._is_suspended():
+            self._postponed[component.name] = component
             return None
         if isinstance(event, TimerFired):
             number = host.dispatcher.register(self._env.waiter)

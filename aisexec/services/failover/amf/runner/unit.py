@@ -105,6 +105,9 @@ class UnitRunner:
         """Return the most urgent step, or None if there is nothing to do. Stops come before starts."""
         unit, steps, faults, mode = self.unit, self._steps, self._env.faults, self.unit.mode
         unit.update_held()
+        if unit.is_left_to_owner:
+            return None
+        unit.checks.resume()
         if mode is Mode.HOLD and not unit.restarts_in_place:
             return steps.readopt(unit.to_readopt.pop()) if unit.to_readopt and unit.is_supervised else None
         follows_table = mode is Mode.RUN

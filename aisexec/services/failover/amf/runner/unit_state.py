@@ -97,7 +97,7 @@ class LocalUnit:
             Kind.MOUNT: MountDriver(env),
             Kind.EXTERNAL: self.proxied,
         }
-        self.checks = Checks(env, self.drivers)
+        self.checks = Checks(env, self.drivers, lambda: self.is_left_to_owner)
         self.escalation = Escalation(self.group)
         self.retry_delay = RETRY_DELAY_MIN
         """Seconds until the unit is tried again after it has failed too often."""
@@ -164,7 +164,8 @@ class LocalUnit:
         if component.promotes and component.name != self.agent.promoted:
             recovery = Recovery.COMPONENT_RESTART  # an unpromoted replica has no work to fail over
         if component.name in self.running:
-            recheck = self.is_in_maintenance and component.kind in _OPERATOR_CAN_START
+            is_manual = self.is_in_maintenance or self.is_left_to_owner
+            recheck = is_manual and component.kind in _OPERATOR_CAN_START
             self.env.faults.setdefault(component.name, Fault(component, reason, Recovery(recovery), recheck))
 
     def plan_stops(self) -> None:
@@ -204,6 +205,31 @@ class LocalUnit:
     def is_in_maintenance(self) -> bool:
         """True if the unit's node is in maintenance."""
         return self.env.host.table.is_in_maintenance(self.config.nodeid)
+
+    @property
+    def is_left_to_owner(self) -> bool:
+        """True if the service's own maintenance suspends the unit's checks, restarts and reconfiguration.
+
+        That is so only while the unit has nothing else to do. It still follows a new assignment, and stops
+        for a shutdown or for a service that it needs. It also finishes a restart, so that the guard holds all
+        components that the owner might start, and stops them when the lease expires.
+        """
+        host, mode = self.env.host, self.mode
+        if mode is Mode.STOP or not self.running:
+            return False
+        is_stored = mode is Mode.HOLD and self.group.name in host.stored_maintenance
+        if not (is_stored or self.config.group in host.table.maintained) or self.lacks_dependency:
+            return False
+        if self.activity is not Activity.IDLE:
+            return False
+        if mode is Mode.HOLD:
+            return self.held <= self.running
+        is_promoted = bool(self.agent.promoted) or self.outdated_primary in self.outdated
+        return (
+            all(one.done for one in self.assignments.values())
+            and self.running == {one.name for one in self.components if self._is_assigned(one)}
+            and (self.replica is None or is_promoted == self.is_assigned_active)
+        )
 
     @property
     def counts_failures(self) -> bool:

@@ -2,7 +2,8 @@
 
 The file refers to entities by name, so it stays valid when amf.conf changes. When a file is merged into the
 table, each setting takes the value with the later stamp. A file from release 1.3.4 lacks the JSON key
-`stamps`, so the file's `time` is used as the stamp of all its settings.
+`stamps`, so the file's `time` is used as the stamp of all its settings. Services in maintenance have their
+own key, `maintained`, which release 1.5.0 ignores. That release takes every name in `maintenance` for a node.
 """
 
 from __future__ import annotations
@@ -35,12 +36,16 @@ class _State(NamedTuple):
     time: int
     stamps: Stamps
     values: Mapping[Setting, Admin]
-    """The settings that differ from their default. A node in maintenance has the value LOCKED."""
+    """The settings that differ from their default. An entity in maintenance has the value LOCKED."""
     unleased: Set[int]
 
     @property
     def maintenance(self) -> set[int]:
-        return {one.number for one in self.values if one.is_maintenance}
+        return {one.number for one in self.values if one.is_maintenance and one.entity is not Entity.GROUP}
+
+    @property
+    def maintained(self) -> set[int]:
+        return {one.number for one in self.values if one.is_maintenance and one.entity is Entity.GROUP}
 
     @property
     def admin(self) -> dict[tuple[Entity, int], Admin]:
@@ -63,6 +68,8 @@ def pack_admin_state(table: Table, stored: bytes = b"") -> bytes:
         "states": [[names.get(EntityRef(*key), ""), value.name] for key, value in state.admin.items()],
         "maintenance": [names.get(_node(nodeid), "") for nodeid in sorted(state.maintenance)],
     }
+    if state.maintained:
+        saved["maintained"] = [table.cluster.groups[number].name for number in sorted(state.maintained)]
     if state.unleased:
         saved["unleased"] = [names.get(_node(nodeid), "") for nodeid in sorted(state.unleased)]
     recent = [
@@ -88,14 +95,17 @@ def restore_admin_state(table: Table, content: bytes) -> bool:
         return False
     table.admin_time, table.admin_stamps, table.admin = merged.time, merged.stamps, merged.admin
     updates.set_maintenance(table, merged.maintenance, restored=True)
+    updates.set_maintained(table, merged.maintained)
     for nodeid in table.nodes.keys() & merged.unleased:
         table.nodes[nodeid].unleased = True
     return True
 
 
-def is_in_maintenance_by_file(table: Table, content: bytes, nodeid: int) -> bool:
-    """Return True if a node is in maintenance once the state file is merged into the table."""
-    return not (_merge(table, content) or table).maintenance.isdisjoint((0, nodeid))
+def maintenance_by_file(table: Table, content: bytes, nodeid: int) -> tuple[bool, frozenset[str]]:
+    """Return whether a node is in maintenance, and which groups are, if the state file is merged in."""
+    state = _merge(table, content) or table
+    groups = frozenset(table.cluster.groups[number].name for number in state.maintained)
+    return not state.maintenance.isdisjoint((0, nodeid)), groups
 
 
 def _node(nodeid: int) -> EntityRef:
@@ -105,6 +115,7 @@ def _node(nodeid: int) -> EntityRef:
 def _state_of(table: Table) -> _State:
     values = {Setting(False, *key): value for key, value in table.admin.items()}
     values |= {Setting(True, *_node(nodeid)): Admin.LOCKED for nodeid in table.maintenance}
+    values |= {Setting(True, Entity.GROUP, number): Admin.LOCKED for number in table.maintained}
     return _State(table.admin_time, table.admin_stamps, values, table.unleased)
 
 
@@ -146,7 +157,9 @@ def _parse(table: Table, saved: Any) -> _State:
     time = _time(saved["time"], TIME_MAX)
     states = [(find(name), Admin[state]) for name, state in saved["states"]]
     values = {Setting(False, *one): state for one, state in states if one}
-    values |= {Setting(True, *one): Admin.LOCKED for one in map(find, saved["maintenance"]) if one}
+    nodes = [one for one in map(find, saved["maintenance"]) if one and one == _node(one.number)]
+    groups = [one for one in map(find, saved.get("maintained", [])) if one and one.entity is Entity.GROUP]
+    values |= {Setting(True, *one): Admin.LOCKED for one in (*nodes, *groups)}
     stamps = saved.get("stamps", {"floor": time, "recent": []})
     changes = [(find(name), bool(kind), _time(at, time)) for name, kind, at in stamps["recent"]]
     recent = {Setting(kind, *one): at for one, kind, at in changes if one}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from aisexec.config.types.cluster import Cluster, Group
 from aisexec.services.failover.amf.table.records import ACTIVE, Assignment, Plan
@@ -18,6 +18,16 @@ def related_groups(cluster: Cluster) -> Mapping[int, tuple[int, ...]]:
             found.setdefault(group.number, {})[other] = None
             found.setdefault(other, {})[group.number] = None
     return {number: tuple(others) for number, others in found.items()}
+
+
+def with_dependencies(cluster: Cluster, groups: Iterable[int]) -> set[int]:
+    """Return the groups, and all that they run `with` or `after`, directly or not."""
+    found, waiting = set[int](), list(groups)
+    while waiting:
+        if (number := waiting.pop()) not in found:
+            found.add(number)
+            waiting += (*cluster.groups[number].beside, *cluster.groups[number].needs)
+    return found
 
 
 def missing_colocations(cluster: Cluster, group: Group, nodeid: int, plan: Plan) -> Iterator[str]:

@@ -73,6 +73,7 @@ def avoided_units(table: Table, group: Group, choice: Choice) -> set[int]:
     planned = [pair for instance in group.instances for pair in table.plan[instance].items()]
     active, standby = ({unit for unit, has in planned if has is role} & offered for role in (ACTIVE, STANDBY))
     frozen = {unit for unit in offered if table.is_in_maintenance(units[unit].nodeid)}
+    frozen |= {unit for unit in active if table.is_left_to_owner(units[unit])}
     promotable = offered if choice.scores is None else offered & choice.scores.keys()
     able = [unit for unit in choice.units if unit in active or unit in promotable - frozen]
     able.sort(key=lambda unit: (unit not in active, unit not in standby))

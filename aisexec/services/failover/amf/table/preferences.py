@@ -21,6 +21,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from aisexec.config.types.cluster import Group, Unit
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
 from aisexec.services.failover.amf.table.failures import by_failures, is_exhausted
 from aisexec.services.failover.amf.table.fitness import Choice, by_fitness
 from aisexec.services.failover.amf.table.placement import place
@@ -154,7 +155,9 @@ def _compare(table: Table, source: int, target: int, merits: dict[int, Merit]) -
 
 
 def _is_due(table: Table, group: Group, move: Move) -> bool:
-    """Return True if a move may begin now. A move never interrupts a start or a stop."""
+    """Return True if a move may begin now. A move never interrupts a start, a stop or maintenance."""
+    if group.number in with_dependencies(table.cluster, table.maintained):
+        return False
     has_delay = move.reason is Reason.FAILBACK and group.failback
     if has_delay and table.units[move.target].failback is not Failback.DUE:
         return False

@@ -45,7 +45,7 @@ def _schedule_group(table: Table, group: Group) -> None:
     units = candidates(table, group)
     before = {number: table.plan[number] for number in group.instances}
     current = (one for number in group.instances for one in table.assignments[number].values())
-    if group.adjusts and all(one.done for one in current):
+    if group.adjusts and group.number not in table.maintained and all(one.done for one in current):
         before = {}
     decision = decide(table, group, units, before)
     apply_decision(table, group, decision)

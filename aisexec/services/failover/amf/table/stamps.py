@@ -21,7 +21,7 @@ Resetting a setting to its default is a change like any other, so that setting a
 
 
 class Setting(NamedTuple):
-    """The administrative state of an entity, or the maintenance mode of a node or the cluster."""
+    """The administrative state of an entity, or the maintenance mode of a group, a node or the cluster."""
 
     is_maintenance: bool
     entity: Entity

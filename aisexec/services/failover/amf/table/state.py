@@ -73,6 +73,11 @@ class Table:
     """
     maintenance: set[int] = field(default_factory=set)
     """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
+    maintained: frozenset[int] = frozenset()
+    """The groups that are in maintenance by themselves. Unlike `maintenance`, this suspends no lease.
+
+    The set is empty while `has_previous_release`, because such a member would schedule differently.
+    """
     plan: Plan = field(default_factory=dict)
     assignments: list[dict[int, Assignment]] = field(default_factory=list)
     """The current assignments, by instance and then by unit."""
@@ -135,7 +140,7 @@ class Table:
         self.units = [UnitState() for _ in self.cluster.units]
         self.admin = {}
         self.admin_stamps = Stamps()
-        self.maintenance = set()
+        self.maintenance, self.maintained = set(), frozenset()
         self.plan = {instance.number: {} for instance in self.cluster.instances}
         self.assignments = [{} for _ in self.cluster.instances]
         self.unit_assignments = [{} for _ in self.cluster.units]
@@ -230,7 +235,7 @@ class Table:
             for name, key in zip(names, scopes(unit), strict=True):
                 if key in self.admin:
                     yield f"{name} is {in_words(self.admin[key])}"
-        if (fitness := self.fitness.get(unit.number, FIT)).is_barred:
+        if (fitness := self.fitness.get(unit.number, FIT)).is_barred and not self.is_left_to_owner(unit):
             yield fitness.reason
         if state.fault:
             yield f"it has failed: {state.fault}"
@@ -238,6 +243,10 @@ class Table:
             yield f"it is {in_words(state.presence)}"
         if not self.cluster.groups[unit.group].enabled:
             yield "it is disabled in amf.conf"
+
+    def is_left_to_owner(self, unit: Unit) -> bool:
+        """Return True if the unit has work that its service's maintenance keeps there, however unfit."""
+        return unit.group in self.maintained and bool(self.unit_assignments[unit.number])
 
     def is_in_service(self, unit: Unit) -> bool:
         """Return True if the unit can be assigned work."""

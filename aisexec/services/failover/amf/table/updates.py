@@ -343,6 +343,13 @@ def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) ->
     table.mark_all_groups()
 
 
+def set_maintained(table: Table, groups: Iterable[int]) -> None:
+    """Set the groups that are in maintenance by themselves."""
+    table.maintained = frozenset(() if table.has_previous_release else groups)
+    table.mark_all_units()
+    table.mark_all_groups()
+
+
 def swap_units(table: Table, one: int, other: int) -> None:
     """Exchange the planned roles of two units of a group."""
     swapped = {one: other, other: one}

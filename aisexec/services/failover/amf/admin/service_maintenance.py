@@ -1,0 +1,64 @@
+"""Says which commands are refused because of the maintenance of single services (`Table.maintained`)."""
+
+from __future__ import annotations
+
+from aisexec.config.types.cluster import Group
+from aisexec.services.failover.amf.health.targets import end_service_maintenance
+from aisexec.services.failover.amf.messages import AdminCommand
+from aisexec.services.failover.amf.names import EntityRef, units_of
+from aisexec.services.failover.amf.table.dependencies import with_dependencies
+from aisexec.services.failover.amf.table.state import Table
+from aisexec_ipc.layouts.amf import Entity, Operation, Presence
+
+_DISTURBING = (Operation.LOCK, Operation.SHUTDOWN, Operation.RESTART, Operation.SI_SWAP, Operation.SG_ADJUST)
+"""The operations that may stop a unit."""
+
+
+def service_of(table: Table, target: EntityRef) -> Group | None:
+    """Return the group that `target` is, or that it is an instance of."""
+    if target.entity is Entity.INSTANCE:
+        return table.cluster.groups[table.cluster.instances[target.number].group]
+    return table.cluster.groups[target.number] if target.entity is Entity.GROUP else None
+
+
+def obstacle_to_maintenance(table: Table, group: Group) -> str:
+    """Return why the maintenance of a service cannot begin, or "" if it can.
+
+    The guard stops only what the cluster has started, so the service must be running.
+    """
+    units = [table.cluster.units[number] for number in group.units]
+    if table.has_previous_release:
+        return "maintenance for one service needs release 1.6.0 on all members; upgrade the others first"
+    if any(unit.is_sa_aware or not unit.nodeid for unit in units):
+        return "it has AMF-aware components; put its node into maintenance instead"
+    active = (table.cluster.units[unit] for one in group.instances for unit in table.actives(one))
+    if not any(unit.nodeid in table.present for unit in active):
+        return "it is not running; to work on it while it is down, run `aisctl service stop`"
+    is_restarting = any(table.units[unit.number].presence is Presence.RESTARTING for unit in units)
+    assignments = (one for number in group.instances for one in table.assignments[number].values())
+    if is_restarting or not all(one.done for one in assignments):
+        return "a start or stop is in progress; repeat the command when it has finished"
+    return ""
+
+
+def disturbed_maintenance(table: Table, command: AdminCommand) -> str:
+    """Return how a command could stop a service that is in maintenance, or "" if it could not."""
+    if not table.maintained or command.operation not in _DISTURBING:
+        return ""
+    cluster = table.cluster
+    units = (cluster.units[number] for number in units_of(cluster, command.target))
+    stopped = {unit.group for unit in units if _is_working(table, unit.number)}
+    for group in (cluster.groups[number] for number in sorted(table.maintained)):
+        involved = with_dependencies(cluster, [group.number])
+        if command.operation is Operation.SI_SWAP:  # it may have to give way to the moved service
+            involved.update(*[cluster.groups[number].apart for number in involved])
+        if stopped & involved:
+            advice = end_service_maintenance(group).clause
+            return f"{group.label} is in maintenance, and this command could stop it; {advice}"
+    return ""
+
+
+def _is_working(table: Table, unit: int) -> bool:
+    """Return True unless the unit is idle, or is a standby that runs nothing."""
+    runs_as_standby = any(one.standby for one in table.cluster.units[unit].components)
+    return any(runs_as_standby or one.may_be_active for one in table.unit_assignments[unit].values())
