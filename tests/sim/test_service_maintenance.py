@@ -4,7 +4,10 @@ import json
 
 import pytest
 
+from aisexec.services.failover.amf.admin import commands
+from aisexec.services.failover.amf.admin.operations import Verdict
 from aisexec.services.failover.amf.table.admin_state import pack_admin_state
+from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import Health
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_tools.sim.cluster.history import Notified
@@ -179,3 +182,11 @@ def test_member_of_the_previous_release_ends_it_and_prevents_it():
     cluster.pass_time(1)
     assert not any(cluster.engine(name).table.maintained for name in ("alpha", "beta", "gamma"))
     assert "needs release 1.6.0" in cluster.order(Operation.MAINTENANCE_ON, "web")
+
+
+def test_command_that_is_invalid_when_it_is_delivered_is_not_acknowledged(monkeypatch):
+    cluster = maintained()
+    assert cluster.order(Operation.LOCK, "app") == "OK"
+    cluster.pass_time(1)
+    monkeypatch.setattr(commands, "validate_request", lambda table, command: Verdict(CsError.OK))
+    assert "it is not running" in cluster.order(Operation.MAINTENANCE_ON, "app")

@@ -13,12 +13,13 @@ from typing import Final
 
 from aisexec.services.base.service import Context
 from aisexec.services.base.timers import Alarm
+from aisexec.services.failover.amf.admin.operations import validate
 from aisexec.services.failover.amf.cluster.status import NodeStatus
 from aisexec.services.failover.amf.messages import AdminCommand, Send
 from aisexec.services.failover.amf.table.admin_state import ADMIN_STATE_FILE
 from aisexec.services.ledger.engine import Ledger
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import AmfRequest, Operation, pack_text
+from aisexec_ipc.layouts.amf import NO_OP, AmfRequest, Operation, pack_text
 
 POLL_INTERVAL: Final = 0.005
 
@@ -65,10 +66,13 @@ class PendingCommands:
         self._poll_later()
 
     def on_delivered(self, command: AdminCommand, *, applied: bool) -> None:
-        """Note the delivery of one of this node's commands."""
-        for pending in self._pending.values():
+        """Note the delivery of one of this node's commands, before the table applies it."""
+        for client, pending in self._pending.items():
             if pending.progress is Progress.SENT and pending.command == command:
                 pending.progress = Progress.APPLIED if applied else Progress.DROPPED
+                error, reason = validate(self._status.table, command)
+                if applied and error not in (CsError.OK, NO_OP):  # the table has changed since it was sent
+                    self._answer(client, error, reason)
                 return
 
     def on_reload(self) -> None:
