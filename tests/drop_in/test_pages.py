@@ -273,6 +273,7 @@ def test_two_servers(site: Site) -> None:
     found = site.machines["alpha"].call("aisexec -t")[1]
     assert "/dev/drbd0" in found
     assert "postgresql@15-main.service" in found
+    assert "check = pg_isready" in page.block("service db {"), "a frozen PostgreSQL would be healthy"
     assert "fence_ipmilan" in found
 
     on(site, "alpha beta", r"sed -i -e '/fence: plug/d' -e '/^amf {/,/^}/d' /etc/corosync/corosync.conf")
