@@ -154,6 +154,8 @@ class Machine:
     """Returns True if all users may read a file."""
     ordered_after_daemon: Callable[[str], str] = _no_problem
     """Returns the line that orders a systemd unit after the daemon's, or "" if none or not searched."""
+    grouped_units: Callable[[str], Sequence[str]] = lambda unit: ()
+    """Returns the parts of a systemd unit that only groups other units, or nothing if not searched."""
     require_rdma_device: Callable[[], None] = lambda: None
     """Raises RdmaError if the RDMA libraries are missing or find no device."""
     rdma_port: Callable[[str, int], Port | None] = lambda address, interface_index: None

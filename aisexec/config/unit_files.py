@@ -9,6 +9,7 @@ from typing import Final
 
 from aisexec.config.limits import FILE_SIZE_MAX
 from aisexec.config.machine import UNIT_FILES, UNIT_KINDS, OwnUnit, started_at_boot
+from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
 
 DAEMON_UNITS: Final = ("corosync.service", "aisexec.service")
 
@@ -17,6 +18,8 @@ BOOT_TARGETS: Final = ("multi-user.target", "graphical.target", "default.target"
 
 UNITS_MAX: Final = 1000
 """The most units that are searched. Any further units are left unchecked."""
+
+SHOW_TIMEOUT: Final = 5.0
 
 _AFTER: Final = re.compile(r"^\s*After\s*=(.*)", re.MULTILINE)
 _WANTS: Final = re.compile(r"^\s*(?:Wants|Requires|Requisite|BindsTo|Upholds)\s*=(.*)", re.MULTILINE)
@@ -55,6 +58,24 @@ def _waits_for_daemon(unit: str, directories: Sequence[str]) -> bool:
     links = (link for place in directories for link in glob(f"{place}/{escape(unit)}.[wr]*s/*"))
     wanted = {*" ".join(_WANTS.findall(text)).split(), *map(basename, links)}
     return not _NO_DEFAULTS.search(text) and not wanted.isdisjoint(DAEMON_UNITS)
+
+
+def grouped_units(unit: str, directories: Sequence[str] = UNIT_FILES) -> list[str]:
+    """Return the parts of a unit that only groups other units, or [] if it is none or systemd does not say.
+
+    Only systemd knows the parts, because generators add them. It is asked only about likely units.
+    """
+    import subprocess  # imported late, because most clusters have no units
+
+    name = unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"
+    commands = _EXEC_START.findall("\n".join(map(_text, _files(name, directories))))
+    if not (name.endswith(".target") or any(basename(one.strip()) == "true" for one in commands)):
+        return []
+    try:
+        shown = subprocess.run([*SHOW_GROUP, name], capture_output=True, timeout=SHOW_TIMEOUT, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return []
+    return parse_parts(name, shown.stdout.decode(errors="replace"))
 
 
 def own_unit(command: Sequence[str], directories: Sequence[str] = UNIT_FILES) -> OwnUnit | None:

@@ -26,7 +26,8 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
     if component.is_dlm and any(not name.startswith(META) for name, _ in component.env):
         _warn(step.item, "dlm has no parameters", "put dlm_controld's options in /etc/dlm/dlm.conf", builder)
     if component.is_dlm and machine.started_at_boot("dlm.service"):
-        _warn(step.item, "dlm.service starts dlm_controld at boot", "systemctl disable dlm.service", builder)
+        write = "systemctl disable --now dlm.service"
+        _warn(step.item, "dlm.service starts dlm_controld at boot", write, builder)
     if (
         component.kind is Kind.AGENT
         and not component.is_dlm
@@ -43,7 +44,10 @@ def check_on_this_node(step: Step, component: Component, builder: Builder, *, fo
         _object(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
     if step.item.key == "unit" and (unit := machine.started_at_boot(component.instantiate[-1])):
         what = f"{unit} starts at boot, even if the service runs on another node"
-        _object(step.item, what, f"systemctl disable {unit}", builder)
+        _object(step.item, what, f"systemctl disable --now {unit}", builder)
+    if step.item.key == "unit" and (parts := machine.grouped_units(component.systemd_unit)):
+        what = f"{component.systemd_unit} only groups other units, so their failures would go unnoticed"
+        _object(step.item, what, f"write unit = {' and unit = '.join(parts)} instead", builder)
     if step.item.key == "run":
         _check_own_unit(step.item, component, builder)
     if step.item.key == "unit" and (line := machine.ordered_after_daemon(component.instantiate[-1])):

@@ -56,7 +56,7 @@ def errors(tmp_path: Path, node: Machine, lines: str, *, is_change: bool = True)
         ("address = 192.0.2.10/24 198.51.100.10/24", "as in address = 198.51.100.10/24 eth0"),
         ("address = 192.0.2.10/24 eth9", "there is no network device eth9"),
         (NGINX, "run `systemctl disable --now nginx.service`"),
-        ("unit = nginx.service", "systemctl disable nginx.service"),
+        ("unit = nginx.service", "systemctl disable --now nginx.service"),
     ],
 )
 def test_a_change_is_refused_only_by_the_nodes_of_the_service(

@@ -27,6 +27,8 @@ class Unit(Thing):
     """False for a unit such as nfs-server, which only its ExecStop stops."""
     restarts = False
     """True for Restart=always."""
+    parts: tuple[str, ...] = ()
+    """The units that this one only groups. Nothing but `systemctl show` knows of them."""
     can_stop = True
     state = "inactive"
     job = ""
@@ -131,6 +133,8 @@ class Systemd:
             "LoadState": "not-found" if name in self.missing else "loaded",
             "Type": "simple" if unit.has_processes else "oneshot",
             "TimeoutStartUSec": unit.start_timeout,
+            "ExecStart": f"{{ path=/bin/{'true' if unit.parts else 'server'} ; }}",
+            "ConsistsOf": " ".join(unit.parts),
             "Job": "7" if unit.job else "",
             "MainPID": "100" if unit.main else "0",
             "Slice": SLICE,

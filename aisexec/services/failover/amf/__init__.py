@@ -17,6 +17,7 @@ docs/internals/amf.md describes the design. The comments use these terms:
     step         one action of a unit, such as starting a component; a unit takes one step at a time
     claim        what a partition is allowed to run (`Claim`), or a node's request to keep its running units
     stray        a service that was started outside the cluster's control, at boot or by hand
+    copy         the same, if it is found later than at the start of the node's guard
     orphan       a component or unit that might still run although it has been removed from amf.conf
     fitness      how well a node can host a service, judged by node checks, links and installed systemd units
     record       for a replicated service, the stored list of the replicas that have current data

@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     Continue,
+    CopyReport,
     DaemonRestarting,
     DisksFree,
     EnterPhase,
@@ -139,6 +140,7 @@ _TERM, _RECORD_STATUS = struct.Struct("<q"), struct.Struct("<Iq??")
 _FITNESS, _TROUBLE, _KEEP, _STOPPING = 16, 40, 48, 49
 _DISKS_FREE, _OLD_GUARD = 56, 57
 _FAILURES = 58
+_COPIES = 60
 # Flags of a `Hello` message, which are carried in the header field `unit`.
 _UNSURE, _NEEDS_LEASE, _DOUBTS = 2, 4, 8
 # Capability flags that all supported releases set. They are part of the wire format.
@@ -182,6 +184,9 @@ _ENCODERS: Final[Mapping[type, Callable[[Any], _Fields]]] = {
         Function.CONTINUE, m.term, _DISKS_FREE, m.nodeid, payload=_pack_numbers(m.instances)
     ),
     OldGuardMounts: lambda m: _Fields(Function.CONTINUE, m.ring, _OLD_GUARD, payload=_pack_numbers(m.groups)),
+    CopyReport: lambda m: _Fields(
+        Function.CONTINUE, m.ring, _COPIES, len(m.unchecked), payload=_pack_numbers(m.unchecked + m.found)
+    ),
     ReloadApplied: lambda m: _Fields(Function.CONTINUE, detail=_RELOAD_APPLIED),
     ReplicaReport: lambda m: _Fields(Function.CONTINUE, m.ring, _REPLICA_REPORT, payload=_pack_report(m)),
     FitnessReport: lambda m: _Fields(
@@ -271,6 +276,9 @@ def _decode_continue(op: AmfOp, payload: bytes) -> AmfMessage:
         return Keep(op.number, _unpack_numbers(payload))
     if op.detail == _DISKS_FREE:
         return DisksFree(op.number, op.unit, _unpack_numbers(payload))
+    if op.detail == _COPIES:
+        groups = _unpack_numbers(payload)
+        return CopyReport(op.number, groups[: op.unit], groups[op.unit :])
     if op.detail == _OLD_GUARD:
         return OldGuardMounts(op.number, _unpack_numbers(payload))
     if op.detail in (_MISMATCH_IDLE, _STOPPING):

@@ -49,6 +49,7 @@ from aisexec.services.failover.amf.messages import (
     AgentNotified,
     AmfMessage,
     Continue,
+    CopyReport,
     DaemonRestarting,
     DisksFree,
     EnterPhase,
@@ -429,6 +430,8 @@ class Amf(Service):
                 self._maintenance.on_lease_confirmed(sender, message)
             case ReloadApplied():
                 self._supervisor.barrier.on_applied(sender)
+            case CopyReport():
+                self._supervisor.copy_reports.on_report(sender, message)
             case OrphansStopped():
                 updates.clear_orphans(self.table, message.instance, sender)
             case FitnessReport():

@@ -55,5 +55,11 @@ STEPS_AT_ONCE_MAX: Final = 100
 HANDOVER_WAIT_MAX: Final = 30.0
 """During a shutdown, the seconds that a local service waits for its dependents on other nodes to stop."""
 
+PROBE_INTERVAL: Final = 60.0
+"""Seconds between two probes of a systemd unit or OCF resource that should be stopped on this node."""
+
+PROBES_AT_ONCE_MAX: Final = 8
+"""The maximum number of probe commands that run at a time, apart from those at the guard's start."""
+
 STOP_RETRY_INTERVAL: Final = 5.0
 """Seconds between attempts to stop a component that has failed to stop."""

@@ -196,6 +196,19 @@ class OldGuardMounts(NamedTuple):
     groups: tuple[int, ...]
 
 
+class CopyReport(NamedTuple):
+    """The results of the sender's probes for services that run outside cluster control.
+
+    The message does not change the table.
+    """
+
+    ring: int
+    unchecked: tuple[int, ...]
+    """The groups that must not start for the first time, because a copy might be running on the sender."""
+    found: tuple[int, ...]
+    """The groups of which the sender has found a copy that it will not or cannot stop."""
+
+
 # Reports about units.
 
 
@@ -428,7 +441,7 @@ AmfMessage = (
     Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
     | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
     | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
-    | ReplicaReport
+    | ReplicaReport | CopyReport
     | FitnessReport | ReleaseUnit | Keep | NodeStopping | DisksFree | OldGuardMounts
 )  # fmt: skip
 

@@ -26,6 +26,7 @@ from aisexec.config.types.cluster import (
 )
 from aisexec.config.types.disks import FILESYSTEM_AGENT
 from aisexec.config.types.options import ExecutiveOptions
+from aisexec.config.types.wrappers import KILL_UNIT
 from aisexec_tools.sim.cluster.software import RUN_CONTAINER, SA_AWARE_COMMAND, STOP_CONTAINER
 from aisexec_tools.sim.services.amf.placed_editions import (
     FOLLOWER,
@@ -91,7 +92,18 @@ COUNTED = "two"
 FAILURE_OPTIONS = {"moves-at-1": (1, 2.0), "moves-at-2": (2, 4.0), "moves-at-3": (3, 0.0), "stays": (0, 2.0)}
 """The editions in which the service COUNTED has a `migration_threshold` and a `failure_timeout`."""
 
-EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS)
+WITH_UNIT = "unit"
+"""The edition that adds a service with a systemd unit, and the name of that service and of its unit."""
+
+SYSTEMD_UNIT = Component(
+    "unit",
+    Kind.COMMANDS,
+    instantiate=("systemctl", "start", WITH_UNIT),
+    terminate=("systemctl", "stop", WITH_UNIT),
+    cleanup=(*KILL_UNIT, WITH_UNIT),
+)
+
+EDITIONS = (*EXTRAS, PLACED, HOSTS, CHECKED, ALERTING, *FAILURE_OPTIONS, *STEP_EDITIONS, WITH_UNIT)
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -181,6 +193,8 @@ def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> Exe
             for one in cluster.groups
         )
         cluster = replace(cluster, groups=tuple(groups))
+    elif edition == WITH_UNIT:
+        cluster = with_service(cluster, WITH_UNIT, cluster.nodes, (SYSTEMD_UNIT,))
     elif edition == CHECKED:
         cluster = replace(edited(options, nodes, "added").amf, digest=cluster.digest)
         last = replace(cluster.groups[-1], node_checks=(NODE_CHECK,))

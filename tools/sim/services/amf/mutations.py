@@ -32,6 +32,7 @@ from aisexec.services.failover.amf.health import service as health
 from aisexec.services.failover.amf.messages import AmfMessage, UnitFailed
 from aisexec.services.failover.amf.runner import trouble
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.copies import Copies
 from aisexec.services.failover.amf.runner.local_units import LocalUnits
 from aisexec.services.failover.amf.runner.recovery import FailureCount, RestartLoop
 from aisexec.services.failover.amf.runner.unit import UnitRunner
@@ -336,6 +337,21 @@ def _history_forgets_actions() -> Patches:
 @mutation("history-not-merged", "a node that joins is not told the older events", "complete history")
 def _history_not_merged() -> Patches:
     return [(History, "_due_backlog", lambda self: ())]
+
+
+@mutation("amf-start-before-probes", "an added step starts without waiting for the probes", "copies")
+def _amf_start_before_probes() -> Patches:
+    return [(LocalUnit, "waits_for_probes", lambda self, component: False)]
+
+
+@mutation("amf-standby-unprobed", "a node does not probe what should be stopped", "copies")
+def _amf_standby_unprobed() -> Patches:
+    return [(Copies, "_on_round", lambda self, timer: None)]
+
+
+@mutation("amf-probe-stops", "a periodic probe stops the copy that it finds", "copies")
+def _amf_probe_stops() -> Patches:
+    return [(Copies, "_on_periodic_result", Copies._on_first_result)]
 
 
 @mutation("alert-every-node", "every member reports what it notices", "alerts once")

@@ -37,7 +37,9 @@ from aisexec_tools.sim.services.amf.cluster import (
     STEPS,
     USED,
     VIRTUAL_IP,
+    WITH_UNIT,
 )
+from aisexec_tools.sim.services.amf.copies import BY_HAND, COPY_ENDED
 from aisexec_tools.sim.services.amf.supervised import UNSTOPPABLE
 
 SLOW: Final = 0.15
@@ -65,6 +67,7 @@ class AmfProgram(Caller):
         "fit": "NODE PID SERVICE: undo `unfit`",
         "slow": "NODE PID SERVICE TIME: for TIME, its agent needs its whole stop timeout when the lease ends",
         "wedged": "NODE PID SERVICE TIME: for TIME, its agent fails to stop here when the lease ends",
+        "by_hand": "NODE PID TIME: after TIME, start the systemd unit of the service `unit` here by hand",
         "register": "NODE PID: register as this node's component of group `members`",
         "unregister": "NODE PID: unregister that component",
         "report": "NODE PID: report an error of that component",
@@ -262,6 +265,20 @@ class AmfProgram(Caller):
 
     def want_fail(self, service: str, time: str) -> None:
         self.recorder.programs(self.incarnation[0]).inject("fail", service, float(time))
+
+    def want_by_hand(self, time: str) -> None:
+        """Start a copy that is slow to stop, unless the unit is running already."""
+        programs = self._programs
+
+        def start() -> None:
+            if programs.kernel.systemd.unit(WITH_UNIT).state not in ("inactive", "failed"):
+                return
+            if (main := programs.kernel.systemd.start_at_boot(WITH_UNIT).main) is not None:
+                main.stop_time = SLOW
+                main.on_exit.append(lambda status: programs.components.record(COPY_ENDED, WITH_UNIT))
+                programs.components.record(BY_HAND, WITH_UNIT)
+
+        programs.later(float(time), start)
 
     def want_unfit(self, service: str) -> None:
         self._set_fitness(service, is_fit=False)

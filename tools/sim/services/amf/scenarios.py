@@ -21,7 +21,9 @@ from aisexec_tools.sim.services.amf.cluster import (
     ON_ONE,
     SA_AWARE,
     USED,
+    WITH_UNIT,
 )
+from aisexec_tools.sim.services.amf.copies import NOTICE_TIME
 from aisexec_tools.sim.services.amf.placed_editions import FOLLOWER, HOSTS, PLACED, SEPARATED
 from aisexec_tools.sim.services.amf.step_editions import REVISED, STEP_EDITIONS
 from aisexec_tools.sim.services.amf.work import settling
@@ -190,6 +192,19 @@ def _sends_alerts(scenario: _Scenario) -> None:
     scenario.edit_config(scenario.times.end, ALERTING, scenario.nodes)
 
 
+def _starts_copies(scenario: _Scenario) -> None:
+    """Add a service whose unit already runs on some nodes. Rarely, start it by hand again at the end."""
+    draw, nodes, times, at = scenario.draw, scenario.nodes, scenario.times, scenario.moment(0.2, 0.8)
+    for node in draw.sample(nodes, draw.randint(1, len(nodes))):
+        scenario.client_step(draw.uniform(0.5, 0.9) * max(0.0, at - 1.0), node, "amf.by_hand", 0)
+    scenario.edit_config(at, WITH_UNIT, nodes)
+    scenario.edit_config(times.end, WITH_UNIT, nodes)
+    if draw.random() < LATE_COPY_CHANCE:
+        node, delay = draw.choice(nodes), settling(times)
+        scenario.client_step(times.end, node, "amf.by_hand", f"{delay:.4f}")
+        scenario.client_step(times.end, node, "amf.watch", f"{delay + NOTICE_TIME + 1:.4f}")
+
+
 def _shuts_down_slowly(scenario: _Scenario) -> None:
     """Shut a node down while one of its services is slow to stop, and start it again."""
     node, at, seconds = scenario.draw.choice(scenario.nodes), scenario.moment(0.4, 0.8), MISLEADING
@@ -277,6 +292,9 @@ FITNESS_CHANCE = 0.15
 ALERTS_CHANCE = 0.4
 GUARD_CHANCE = 0.4
 FAILURES_CHANCE = 0.2
+COPIES_CHANCE = 0.3
+LATE_COPY_CHANCE = 0.15
+"""This is low because the run then takes another minute."""
 
 
 def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
@@ -314,6 +332,10 @@ def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> l
     is_unedited = all(step.verb != "edit" for step in scenario.steps)
     if len(nodes) > 1 and is_unedited and scenario.draw.random() < SCENARIO_CHANCE:
         _changes_steps(scenario)
+    scenario.draw = random.Random(f"copies {draw.getstate()}")
+    is_unedited = all(step.verb != "edit" for step in scenario.steps)
+    if scenario.steps and is_unedited and scenario.draw.random() < COPIES_CHANCE:
+        _starts_copies(scenario)
     if scenario.steps:
         for node in nodes:
             scenario.client_step(times.end, node, "amf.watch", f"{settling(times):.4f}")

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
+from aisexec.services.failover.amf.messages import CopyReport
 from aisexec.services.failover.amf.table.state import Table
 
 
@@ -77,6 +78,8 @@ class NodeStatus:
 
     A member confirms that with a "sure" hello (see hello.py). No work is assigned until the set is empty.
     """
+    copies: dict[int, CopyReport] = field(default_factory=dict)
+    """Each member's latest report of its probes, if it has sent one in this ring and for this amf.conf."""
 
     def advance(self, event: LifecycleEvent) -> None:
         """Apply an event to the lifecycle."""

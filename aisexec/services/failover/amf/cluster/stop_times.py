@@ -45,8 +45,7 @@ class StopTimes:
         self._local, self._host = local, local.host
         self._status = status
         self._announced = announced
-        self._unit_types = UnitTypes(local.host, self._on_answer)
-        local.neighbours.on_systemd_start = self._unit_types.on_start
+        self._unit_types = UnitTypes(local, self._on_answer)
         self._on_read = on_read
         self.metadata: dict[str, str] = {}
         """The metadata of the agents in amf.conf, by the agent's path."""

@@ -9,6 +9,7 @@ from aisexec.services.base.lease import RENEWAL
 from aisexec.services.base.programs import Clean, Resumed
 from aisexec.services.base.timers import Alarm
 from aisexec.services.failover.amf.cluster.config_mismatch import ConfigMismatch
+from aisexec.services.failover.amf.cluster.copy_reports import CopyReports
 from aisexec.services.failover.amf.cluster.handover import Handover
 from aisexec.services.failover.amf.cluster.hello import Handshake
 from aisexec.services.failover.amf.cluster.holdings import Holdings
@@ -69,6 +70,7 @@ class Supervisor:
         self.maintenance = Maintenance(context, status, send)
         self.mismatch = ConfigMismatch(status, send, takeover)
         self.barrier = ReloadBarrier(status, send, local, self.recheck)
+        self.copy_reports = CopyReports(status, send, local)
         self.readoption = Readoption(context, status, local, self._on_readoption_refused)
         self.service_lease = ServiceLease(
             status, send, local, takeover, self.readoption, self._on_lease_expired
@@ -147,11 +149,14 @@ class Supervisor:
         # Update the lease again, because `update_mode` may have ended re-adoption.
         self.service_lease.update()
         self._start_and_confirm_lease()
+        self._local.copies.send_probes()
+        self.copy_reports.send_if_due()
+        released = self.copy_reports.release()
         are_all_due, self._are_all_units_due = self._are_all_units_due or has_new_mode, False
         if are_all_due:
             self._local.reconcile_all()
         else:
-            self._local.reconcile(units)
+            self._local.reconcile([*units, *sorted(released)])
         self._report_if_due()
         self._report_holdings()
         if self._handshake.sent_unsure and self._status.synchronised and not self._is_unsure:
@@ -265,8 +270,9 @@ class Supervisor:
         return not self._local.runs_only(lambda unit: is_listed)
 
     def send_hello(self) -> None:
-        """Send `Keep` for the instances that this node holds, if that is due, and then send its hello."""
+        """Send the reports that must precede this node's hello, if they are due, and then the hello."""
         self._report_holdings()
+        self.copy_reports.send_if_due(at_once=True)
         self._send(self._handshake.make_hello(unsure=self._is_unsure, busy=self._local.is_busy))
 
     def on_hello(self, nodeid: int, hello: Hello) -> None:
@@ -345,6 +351,7 @@ class Supervisor:
         """
         self._report_in_ring = None
         self.holdings.on_new_table()
+        self.copy_reports.on_reload()
         self._handover.end()
 
     def on_table_adopted(self) -> None:

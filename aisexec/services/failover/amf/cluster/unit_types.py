@@ -1,4 +1,7 @@
-"""Which systemd units work without processes, so that a takeover waits for their stop timeouts."""
+"""Which systemd units work without processes, and which of those only group other units.
+
+A takeover waits for the stop timeouts of the former, and the latter make their services degraded.
+"""
 
 from __future__ import annotations
 
@@ -6,21 +9,27 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import combinations
 
+from aisexec.config.types.cluster import Component
+from aisexec.config.types.unit_groups import SHOW_GROUP, parse_parts
 from aisexec.config.types.unit_properties import SHOW_UNIT_TYPE, is_service, parse_unit_types
 from aisexec.services.base.programs import Command, Ran
-from aisexec.services.failover.amf.drivers.environment import Host
-from aisexec.services.failover.amf.runner.strays import PROBE_TIMEOUT, UNITS_PER_QUERY
+from aisexec.services.failover.amf.runner.local_units import LocalUnits
+from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
 
 
 class UnitTypes:
     """Asks this node's systemd about units. Calls `on_answer` after each answer."""
 
-    def __init__(self, host: Host, on_answer: Callable[[], None]) -> None:
-        self._host = host
+    def __init__(self, local: LocalUnits, on_answer: Callable[[], None]) -> None:
+        self._local, self._host = local, local.host
+        local.neighbours.on_start.append(self._on_start)
         self._on_answer = on_answer
         self._lacks_processes: dict[str, bool] = {}
         """The answers for the units that are installed here, by name."""
         self._requests: set[int] = set()
+        self._unexamined: dict[str, None] = {}
+        """The units without processes whose parts have yet to be asked for, one unit at a time."""
+        self._group_request = 0
 
     @property
     def is_read(self) -> bool:
@@ -31,14 +40,19 @@ class UnitTypes:
         """Ask about all units of amf.conf, and ignore the answers to earlier queries."""
         while self._requests:
             self._host.dispatcher.cancel(self._requests.pop())
+        self._host.dispatcher.cancel(self._group_request)
+        self._unexamined, self._group_request = {}, 0
         self._lacks_processes |= {name: True for name in units if not is_service(name)}
+        self._examine(name for name in units if name.endswith(".target"))
         services = list(filter(is_service, units))
         for first in range(0, len(services), UNITS_PER_QUERY):
             self._query(services[first : first + UNITS_PER_QUERY])
 
-    def on_start(self, unit: str) -> None:
-        """Ask again about an unknown unit that is being started, because it may have been installed since."""
-        if unit not in self._lacks_processes:
+    def _on_start(self, component: Component) -> None:
+        """Ask again about a unit that is being started, because it or its parts may be newly installed."""
+        if (unit := component.systemd_unit) in self._lacks_processes:
+            self._examine([unit])
+        elif unit:
             self._query([unit])
 
     def _query(self, services: list[str]) -> None:
@@ -50,7 +64,23 @@ class UnitTypes:
     def _on_types(self, services: list[str], result: Ran) -> None:
         self._requests.remove(result.number)
         self._lacks_processes |= parse_unit_types(services, result.output)
+        self._examine(services)
         self._on_answer()
+
+    def _examine(self, units: Iterable[str]) -> None:
+        self._unexamined |= {name: None for name in units if self._lacks_processes.get(name)}
+        if self._unexamined and not self._group_request:
+            unit, _ = self._unexamined.popitem()
+            self._group_request = number = self._host.dispatcher.register(partial(self._on_parts, unit))
+            command = Command((*SHOW_GROUP, unit), {}, keeps=False, leased=False)
+            self._host.programs.run(number, "copies=systemd", command, PROBE_TIMEOUT)
+
+    def _on_parts(self, unit: str, result: Ran) -> None:
+        self._group_request, known, parts = 0, self._local.neighbours.parts, parse_parts(unit, result.output)
+        if not result.status and parts != known.get(unit, []):
+            known[unit] = parts
+            self._local.report_troubles()
+        self._examine(())
 
     @property
     def without_processes(self) -> frozenset[str]:

@@ -67,7 +67,7 @@ class AgentDriver(ProcessDriver):
         yield from self._read_metadata(component)
         times = self.effective(component).times
         probe = yield from self._probe(component)
-        if probe.status in ocf.HARD_ERRORS:
+        if probe.status in ocf.CANNOT_RUN:
             return ocf.describe_result(probe)
         may_stay = () if component.promotes else ocf.RUNNING
         if probe.status not in (*may_stay, ocf.NOT_RUNNING):

@@ -22,8 +22,11 @@ RUNNING: Final = (0, 190)
 NOT_RUNNING: Final = 7
 PROMOTED: Final = (8, 191)
 """The exit statuses of a monitor for a promoted resource. 191 means that it is degraded."""
-HARD_ERRORS: Final = (2, 3, 4, 5, 6, 126, 127)
-"""The exit statuses which mean that the resource does not run and cannot be started on this node."""
+CANNOT_RUN: Final = (2, 5, 126, 127)
+"""The exit statuses of a probe which mean that the resource does not run and cannot be started on this node.
+
+Pacemaker masks only 2 and 5 (lib/common/probes.c). With 126 and 127, the agent itself cannot be executed.
+"""
 
 MEANINGS: Final[Mapping[int, str]] = {
     0: "it runs", 1: "failed", 2: "invalid parameter", 3: "unimplemented action",

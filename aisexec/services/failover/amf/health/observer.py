@@ -116,6 +116,7 @@ class Observer:
             requires_fence=ledger.decision.requires_fence,
             disk_suspects=self._takeover.disks.suspects,
             disk_release_of=self.disk_release_of,
+            copies=status.copies,
             old_guards=self._old_guards.nodes_with,
             history=self._history,
             down_since=status.down_since,

@@ -22,7 +22,7 @@ from aisexec.services.failover.amf.health.view import Verdict, View
 from aisexec.services.failover.amf.messages import FIT, Shortfall
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.table.failures import is_exhausted
-from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY, Phase
+from aisexec.services.failover.amf.table.records import ACTIVE, ONLY_GROUPS, STANDBY, Phase
 from aisexec.services.failover.amf.table.state import Table, has_single_active
 from aisexec_ipc.health import NAMED_MAX, Health, Release, ServiceHealth, abbreviate
 from aisexec_ipc.layouts.amf import Entity, Presence
@@ -42,6 +42,7 @@ from aisexec_ipc.steps import (
 )
 
 NOT_BY_HAND: Final = Advice(caution="Do not start it by hand.")
+NAME_THE_PARTS: Final = configure("replace that 'unit' line in amf.conf by one for each of those units")
 UNDECIDED: Final = "No replica is promoted, because after a restore it is unknown which has the newest data."
 
 ADVISED_MAX: Final = 8
@@ -134,6 +135,7 @@ class _Service:
         problems = {unit.number: takeover_problem(view, unit) for unit in spares}
         state, reason, advice, since, in_transition = (
             self._runs_twice()
+            or self._has_copy()
             or self._cannot_stop()
             or self._awaits_disk()
             or self._on_lost_node()
@@ -283,6 +285,27 @@ class _Service:
         step = act(Act.STOP_BY_HAND, *(unit.label for unit in extra), subject=self.instance.label)
         return Verdict(Health.FAILED, reason, Advice.of(step))
 
+    def _has_copy(self) -> Verdict | None:
+        view, group = self.view, self.group
+        nodes = sorted(nodeid for nodeid, one in view.copies.items() if group.number in one.found)
+        if not nodes:
+            return None
+        names, where = [view.names[one] for one in nodes], view.named(nodes)
+        advice = Advice.of(act(Act.STOP_BY_HAND, *names, subject=self.instance.label))
+        if not self.holders and _is_switched_off(self.table, group, [self.instance.number]):
+            reason = f"It should be stopped, but runs on {where} outside cluster control."
+            return Verdict(Health.DEGRADED, reason, advice)
+        reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."
+        if unchecked := [one for one in nodes if group.number in view.copies[one].unchecked]:
+            reason = f"A copy may be running on {where} outside cluster control, and"
+            if self.table.is_in_maintenance(unchecked[0]):
+                reason += " maintenance suspends its stop."
+                advice |= end_maintenance(view, unchecked[0])
+            else:
+                reason += " it cannot be stopped."
+                advice |= Advice.of(act(Act.READ_LOG, *names))
+        return Verdict(Health.FAILED, reason, advice)
+
     def _cannot_stop(self) -> Verdict | None:
         for unit in self.present:
             state = self.table.units[unit.number]
@@ -331,6 +354,10 @@ class _Service:
         if self.holders and self.holders[0].nodeid in self.view.votes.without_quorum:
             where, step = self.holders[0].label, self.view.repair_vote([self.holders[0].nodeid])
             return Verdict(Health.FAILED, f"It cannot run on {where}: {NO_VOTE}.", step)
+        probing = sorted(nodeid for nodeid, one in self.view.copies.items() if group.number in one.unchecked)
+        if self.holders and probing:
+            reason = f"Its start waits until {self.view.named(probing)} has ruled out or stopped a copy."
+            return Verdict(Health.FAILED, reason, NOT_BY_HAND | WAIT, in_transition=True)
         if self.holders:
             return Verdict(Health.FAILED, self._progress(self.holders[0]), self.why, in_transition=True)
         if table.phase is not Phase.WORKING:
@@ -446,7 +473,8 @@ class _Service:
                     Health.DEGRADED, f"On {unit.label}, {NO_VOTE}.", view.repair_vote([unit.nodeid])
                 )
             if trouble := table.troubles.get(unit.number):
-                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", self.why)
+                step = NAME_THE_PARTS if ONLY_GROUPS in trouble.reason else self.why
+                return Verdict(Health.DEGRADED, f"On {unit.label}, {trouble.reason}.", step)
             if reason := table.fitness.get(unit.number, FIT).reason:
                 step = repair_shortfall(table.fitness[unit.number].shortfall, unit.label)
                 return Verdict(Health.DEGRADED, f"It runs on {unit.label}, where {reason}.", step)

@@ -29,7 +29,9 @@ from aisexec.services.failover.amf.messages import (
     UnitReport,
 )
 from aisexec.services.failover.amf.runner.action_recorder import ActionRecorder
+from aisexec.services.failover.amf.runner.copies import Copies
 from aisexec.services.failover.amf.runner.orphans import Orphans
+from aisexec.services.failover.amf.runner.prober import Prober
 from aisexec.services.failover.amf.runner.recovery import Budget
 from aisexec.services.failover.amf.runner.strays import STRAY_KEY, Strays
 from aisexec.services.failover.amf.runner.unit import UnitRunner
@@ -76,8 +78,10 @@ class LocalUnits:
         self._actions = SerialActions(self._recorder, dispatcher.dispatch)
         programs, notifier = self._actions, AgentNotifier(dispatcher)
         self.host = Host(context, table, self._on_report, programs, dispatcher, Registry(context), notifier)
-        self.strays = Strays(self.host, self._on_strays_changed)
+        self._prober = Prober(self.host)
+        self.strays = Strays(self.host, self._prober, self._on_strays_changed)
         self.neighbours = Neighbours(self.strays)
+        self.copies = Copies(self.host, self._prober, self.neighbours, self._may_run_outdated)
         self.runners: dict[int, UnitRunner] = {}
         self.components: dict[str, Located] = {}
         """Every component of the cluster, by name."""
@@ -92,6 +96,7 @@ class LocalUnits:
         self.commands_failed = 0
         self.load(table)
         self.neighbours.new.clear()
+        self.copies.leave_to_strays()
 
     def load(self, table: Table) -> None:
         """Switch to the table of a new amf.conf. Units in both files keep running; removed units stop."""
@@ -125,6 +130,8 @@ class LocalUnits:
         for one in removed:
             one.env.host, one.removed_with = detached, removed
         self._removed += before.values()
+        self.strays.on_reload({name: one.component for name, one in self.components.items()})
+        self.copies.load()
         self._reported_stopped.clear()
 
     def _configure(self, runner: UnitRunner, unit: Unit, names: Iterable[str], running: Steps) -> None:
@@ -200,6 +207,13 @@ class LocalUnits:
             return False
         units = self.neighbours.units.values()
         return bool(self.strays.possible - {one.name for unit in units for one in unit.config.components})
+
+    def _may_run_outdated(self, component: Component) -> bool:
+        """Return True if a component's systemd unit or agent may still run under an earlier amf.conf."""
+        units = (runner.unit for runner in (*self.runners.values(), *self._removed) if runner.unit.running)
+        outdated = (unit for unit in units if unit.removed_with is not None or unit.runs_outdated)
+        running = (one for unit in outdated for one in unit.components if one.name in unit.running)
+        return bool(self._orphans) or any(one.instantiate == component.instantiate for one in running)
 
     @property
     def is_busy(self) -> bool:
@@ -297,6 +311,7 @@ class LocalUnits:
     def search_for_strays(self) -> None:
         """Look for services that were started outside cluster control."""
         units = self.neighbours.units.values()
+        self.copies.leave_to_strays()
         self.strays.search((one, unit.agent) for unit in units for one in unit.components)
 
     # Events.
@@ -307,7 +322,8 @@ class LocalUnits:
             self.host.has_guard_report = False
             self.reconcile(list(self.runners))
             return
-        self.commands_failed += isinstance(event, Ran) and bool(event.status or event.timed_out)
+        if isinstance(event, Ran) and event.number not in self._prober.unanswered:
+            self.commands_failed += bool(event.status or event.timed_out)
         self._recorder.on_event(event, self.neighbours.units.values())
         self._actions.on_event(event)
 
@@ -340,6 +356,7 @@ class LocalUnits:
                 orphaned.add(without_node(one.component).partition(",")[2])
         for unit, components in by_unit.items():
             self.runners[unit].on_guard_resumed(components)
+        self.copies.on_guard_resumed()
         if self._orphans:
             # A unit that amf.conf has renamed still runs under its old name, so its components look like
             # orphans. Any unit that the guard did not list might be such a unit, and must therefore not start
@@ -359,6 +376,7 @@ class LocalUnits:
         self._actions.clear()
         self._recorder.on_guard_stopped_all(self.neighbours.units.values())
         self.host.dispatcher.cancel_unit_requests()
+        self._prober.on_guard_stopped_all()
         self.strays.on_guard_stopped_all()
         for runner in (*self.runners.values(), *self._removed):
             runner.on_guard_stopped_all()

@@ -10,7 +10,7 @@ from aisexec.config.types.cluster import NodeCheck
 from aisexec.services.base.programs import Command, Ran, Watched, describe_failure
 from aisexec.services.failover.amf.drivers.environment import Host
 from aisexec.services.failover.amf.drivers.systemd import MISSING_STATES, SHOW_LOAD_STATE
-from aisexec.services.failover.amf.runner.strays import PROBE_TIMEOUT, UNITS_PER_QUERY
+from aisexec.services.failover.amf.runner.prober import PROBE_TIMEOUT, UNITS_PER_QUERY
 
 MISSING_UNIT_INTERVAL: Final = 10.0
 """Seconds between tests of whether a missing systemd unit has been installed."""

@@ -8,8 +8,9 @@ from aisexec.services.failover.amf.drivers.environment import Mode
 from aisexec.services.failover.amf.messages import TroubleReport
 from aisexec.services.failover.amf.names import short_name
 from aisexec.services.failover.amf.runner.unit_state import LocalUnit
-from aisexec.services.failover.amf.table.records import ACTIVE, IS_BUSY
+from aisexec.services.failover.amf.table.records import ACTIVE, IS_BUSY, ONLY_GROUPS
 from aisexec_ipc.layouts.amf import Presence
+from aisexec_ipc.steps import abbreviate
 
 NO_REPORT: Final = "the guard has not reported what runs"
 
@@ -39,6 +40,9 @@ def trouble_of(unit: LocalUnit) -> TroubleReport:
     loop = unit.escalation.loop
     if loop.seconds_left(host.context.now):
         return TroubleReport(number, f"it has failed repeatedly (last: {loop.reason})")
+    for one in unit.components if unit.neighbours.parts else ():
+        if one.name in unit.running and (parts := unit.neighbours.parts.get(one.systemd_unit)):
+            return TroubleReport(number, f"{one.systemd_unit}{ONLY_GROUPS}{abbreviate(parts)}")
     return TroubleReport(number)
 
 

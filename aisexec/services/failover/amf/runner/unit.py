@@ -160,7 +160,7 @@ class UnitRunner:
                 return self._waiter.sleep(DEPENDENCY_POLL_INTERVAL)
         for component in unit.components:
             if component.name not in unit.running and unit.should_run(component):
-                is_early = component.promotes and unit.waits_for_primary
+                is_early = unit.waits_for_probes(component) or (component.promotes and unit.waits_for_primary)
                 return _wait_for_change() if is_early else self._steps.start(component)
             if component.promotes and follows_table and unit.is_assigned_active and not unit.agent.promoted:
                 return _wait_for_change() if unit.waits_for_record else self._steps.promote(component)

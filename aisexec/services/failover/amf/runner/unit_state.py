@@ -26,6 +26,7 @@ from aisexec.services.failover.amf.runner.recovery import RETRY_DELAY_MIN, Escal
 from aisexec.services.failover.amf.runner.stop_plans import service_name, services_before
 from aisexec.services.failover.amf.runner.strays import Strays
 from aisexec.services.failover.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
+from aisexec.services.failover.amf.table.renaming import without_node
 from aisexec.services.failover.amf.table.replica_record import DataState
 from aisexec_ipc.layouts.amf import HaState
 
@@ -39,6 +40,14 @@ _OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
 def _unit_part(component: str) -> str:
     """Return the part of a component's name that identifies its unit."""
     return component.partition(",safSu=")[2]
+
+
+StepKey = tuple[str, tuple[str, ...]]
+
+
+def step_key(component: Component) -> StepKey:
+    """Return what identifies a step on this node, whatever its options and the node's name are."""
+    return without_node(component.name), component.instantiate
 
 
 class Activity(Enum):
@@ -62,8 +71,12 @@ class Neighbours:
     """
     unstoppable: set[str] = field(default_factory=set)
     """The components whose failed stop is a reason to fence this node."""
-    on_systemd_start: Callable[[str], None] = lambda unit: None
-    """Called with the name of a systemd unit that is about to be started."""
+    unprobed: set[StepKey] = field(default_factory=set)
+    """The steps that must not start yet, because a member may run a copy (see cluster/copy_reports.py)."""
+    parts: dict[str, list[str]] = field(default_factory=dict)
+    """For each systemd unit that only groups others, the names of those."""
+    on_start: list[Callable[[Component], None]] = field(default_factory=list)
+    """These functions are called with each component that is about to be started."""
 
 
 class LocalUnit:
@@ -490,6 +503,10 @@ class LocalUnit:
     def data_state(self) -> DataState:
         """Whether the unit's replica has the service's current data."""
         return self.env.host.table.data_state(self.group, self.config.nodeid)
+
+    def waits_for_probes(self, component: Component) -> bool:
+        """Return True if a component must not start yet, because a member may be running a copy of it."""
+        return bool(self.neighbours.unprobed) and step_key(component) in self.neighbours.unprobed
 
     @property
     def waits_for_primary(self) -> bool:

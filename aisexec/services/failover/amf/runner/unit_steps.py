@@ -94,8 +94,8 @@ class UnitSteps:
         unit.running.add(name)
         unit.hold(component)
         unit.plan_stops()
-        if component.systemd_unit:
-            unit.neighbours.on_systemd_start(component.systemd_unit)
+        for notify in unit.neighbours.on_start:
+            notify(component)
         driver = unit.drivers[component.kind]
         unit.takes_over_stray = unit.neighbours.strays.forget(name)
         is_cancelled = False

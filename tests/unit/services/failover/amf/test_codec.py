@@ -24,6 +24,7 @@ from aisexec.services.failover.amf.messages import (
     AssignmentDone,
     ComponentPresence,
     Continue,
+    CopyReport,
     DaemonRestarting,
     DisksFree,
     EnterPhase,
@@ -185,6 +186,7 @@ def test_message_round_trips_through_the_released_encoding(message, text):
 
 
 NEW_MESSAGES = [Keep(8, (0, 3)), NodeStopping(8), DisksFree(2**62, 3, (0, 3)), OldGuardMounts(8, (1,))]
+NEW_MESSAGES += [CopyReport(8, (0, 3), (3,))]
 
 
 def test_every_message_type_has_a_released_encoding():
