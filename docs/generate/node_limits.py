@@ -154,6 +154,11 @@ FAILOVER: Final = (
         "Further `notify` actions are skipped.",
     ),
     Limit(
+        "Probes for copies of services that run at a time on one node",
+        count(amf.PROBES_AT_ONCE_MAX),
+        "Further probes wait, so a copy may be noticed later.",
+    ),
+    Limit(
         "Size of the file that saves administrative state, such as which services an operator has stopped",
         size(admin_state.ADMIN_STATE_BYTES_MAX),
         "The node does not restore that state when it starts.",
