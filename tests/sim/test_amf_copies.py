@@ -102,6 +102,12 @@ def test_copy_is_stopped_before_an_added_or_changed_step_starts(before):
     assert not runs()
 
 
+def test_second_step_of_the_same_agent_starts_beside_the_first():
+    cluster = started(AGENT.replace("Database", "Database n=1"))
+    cluster.reload("service db {\n agent = ocf:sim:Database n=1\n agent = ocf:sim:Database n=2\n}\n")
+    assert cluster.wait(lambda: len(cluster.node("alpha").guard.kernel.workloads) == 2, 5)
+
+
 def test_copy_that_cannot_be_stopped_delays_only_its_own_service():
     cluster = started(WEB)
     copy = systemd(cluster, "beta").start_at_boot("db.service", can_stop=False)

@@ -257,6 +257,8 @@ class Copies:
             self._settle(target)
         elif finding is Finding.UNANSWERED:
             self._retry(target)
+        elif target.unit.runs_outdated and not target.unit.is_in_maintenance:
+            self._retry(target, OUTDATED_POLL_INTERVAL)  # a step that is being replaced may have started it
         elif self._host.mode is Mode.RUN and not target.unit.is_in_maintenance:
             if not target.has_failed_stop:
                 self._prober.log_found(target.component)
