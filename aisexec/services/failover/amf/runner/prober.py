@@ -92,8 +92,9 @@ class Prober:
 
     def log_stuck(self, component: Component, problem: str) -> None:
         """Log that the stop of a copy has failed."""
-        text = f"Cannot stop {short_name(component.name)}, which is running outside cluster control"
-        self._host.context.log(LOG_ERR, f"{text}: {problem}")
+        name = short_name(component.name)
+        text = f"Cannot stop {name}, which is running outside cluster control: {problem}"
+        self._host.context.log(LOG_ERR, text)
 
     def on_guard_stopped_all(self) -> None:
         """Give the open commands a timeout, because a new guard never answers those of one that has died."""
