@@ -218,12 +218,13 @@ def test_failed_periodic_probe_has_no_effect(monkeypatch):
     assert health(cluster).state is Health.HEALTHY
 
 
-def test_node_in_maintenance_is_not_probed(monkeypatch):
+@pytest.mark.parametrize(("entity", "counts"), [("beta", (0, 1)), ("db", (0, 0))])
+def test_nothing_in_maintenance_is_probed(entity, counts, monkeypatch):
     cluster = started(UNIT)
-    assert cluster.order(Operation.MAINTENANCE_ON, "beta") == "OK"
+    assert cluster.order(Operation.MAINTENANCE_ON, entity) == "OK"
     beta, gamma = (requests(cluster, name, monkeypatch) for name in ("beta", "gamma"))
     cluster.pass_time(PROBE_INTERVAL + 2)
-    assert (len(beta), len(gamma)) == (0, 1)
+    assert (len(beta), len(gamma)) == counts
 
 
 def test_result_is_discarded_if_the_service_has_come_and_gone(monkeypatch):

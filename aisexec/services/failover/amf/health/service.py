@@ -298,9 +298,10 @@ class _Service:
         reason = f"A second copy runs on {where} outside cluster control, which can corrupt its data."
         if unchecked := [one for one in nodes if group.number in view.copies[one].unchecked]:
             reason = f"A copy may be running on {where} outside cluster control, and"
-            if self.table.is_in_maintenance(unchecked[0]):
+            is_paused = self.table.is_in_maintenance(unchecked[0])
+            if is_paused or group.number in self.table.maintained:
                 reason += " maintenance suspends its stop."
-                advice |= end_maintenance(view, unchecked[0])
+                advice |= end_maintenance(view, unchecked[0]) if is_paused else end_service_maintenance(group)
             else:
                 reason += " it cannot be stopped."
                 advice |= Advice.of(act(Act.READ_LOG, *names))

@@ -46,6 +46,11 @@ class _Target:
     has_failed_stop: bool = False
 
     @property
+    def is_in_maintenance(self) -> bool:
+        """True if the node or the service is in maintenance, so that an operator may run it by hand."""
+        return self.unit.is_in_maintenance or self.unit.config.group in self.unit.env.host.table.maintained
+
+    @property
     def situation(self) -> object:
         """A value that changes with the unit's assignments and the component's configuration."""
         return self.component, [one.serial for one in self.unit.assignments.values()]
@@ -257,15 +262,15 @@ class Copies:
             self._settle(target)
         elif finding is Finding.UNANSWERED:
             self._retry(target)
-        elif target.unit.runs_outdated and not target.unit.is_in_maintenance:
+        elif target.unit.runs_outdated and not target.is_in_maintenance:
             self._retry(target, OUTDATED_POLL_INTERVAL)  # a step that is being replaced may have started it
-        elif self._host.mode is Mode.RUN and not target.unit.is_in_maintenance:
+        elif self._host.mode is Mode.RUN and not target.is_in_maintenance:
             if not target.has_failed_stop:
                 self._prober.log_found(target.component)
             target.is_busy = True
             self._prober.stop(target.component, target.unit.agent, partial(self._on_stopped, target))
         else:
-            if target.unit.is_in_maintenance and finding is Finding.RUNNING:
+            if target.is_in_maintenance and finding is Finding.RUNNING:
                 self._found.add(target)
             self._retry(target)
 
@@ -285,7 +290,7 @@ class Copies:
 def _is_unwanted(target: _Target) -> bool:
     """Return True if the cluster neither runs a component here nor is about to, and is in charge of it."""
     unit, component = target.unit, target.component
-    return not (unit.is_in_maintenance or component.name in unit.running or unit.should_run(component))
+    return not (target.is_in_maintenance or component.name in unit.running or unit.should_run(component))
 
 
 def _should_be_probed(target: _Target) -> bool:
