@@ -10,7 +10,7 @@ from typing import Final
 
 from aisexec.config.amf.protection import manual_failovers
 from aisexec.config.fence_keys import fence_topology
-from aisexec.config.model import Effective
+from aisexec.config.model import Effective, Quorum
 from aisexec.config.schema import Values
 from aisexec.config.types.agent_metadata import advised_stop_timeout
 from aisexec.config.types.cluster import Cluster, Component
@@ -68,15 +68,28 @@ def failover_report(
 
     `without_processes` has the service units of systemd that are known to have no processes.
     """
-    quorum, section, loss = config.quorum, root.one("amf"), ring_loss(config)
+    quorum, loss = config.quorum, ring_loss(config)
     if not quorum.provider:
         lines = takeover_lines(loss._replace(awaits_lease=False), config.amf, describe)
         return [*lines, "without quorum, services may run twice during a network partition"]
     if len(config.nodes) == 1:
         return ["none, because there is no other node"]
     loss = loss._replace(fence_awaits_lease=fence_awaits_lease(config))
-    is_pair = quorum.two_node and len(config.nodes) == 2
-    needs_proof = bool(quorum.proof_needed_by) or not config.nodes
+    return takeover_report(root, quorum, loss, config.amf, describe, without_processes)
+
+
+def takeover_report(
+    root: Values,
+    quorum: Quorum,
+    loss: Loss,
+    cluster: Cluster,
+    describe: Describe,
+    without_processes: Set[str] = frozenset(),
+) -> list[str]:
+    """Return the lines of `failover_report` for several nodes with a quorum provider."""
+    section, nodes = root.one("amf"), root.one("nodelist").all("node")
+    is_pair = quorum.two_node and len(nodes) == 2
+    needs_proof = bool(quorum.proof_needed_by) or not nodes
     by_time = not needs_proof or (is_pair and section.value("two_node_takeover") == "yes")
     topology, targets = fence_topology(root)
     levels = []
@@ -88,7 +101,7 @@ def failover_report(
     self_fences = section.value("self_fence") == "yes"
     if needs_proof and (is_required or not by_time):
         if not any(cut_power):
-            cause = f"with {' and '.join(quorum.proof_needed_by)}" if config.nodes else "without a nodelist"
+            cause = f"with {' and '.join(quorum.proof_needed_by)}" if nodes else "without a nodelist"
             return [f"{cause}, only after a shutdown, a fence or confirm-off"]
         delay = section.value("fence_delay") / 1000 if is_pair else 0.0
         loss = loss._replace(fence_delay=delay, awaits_lease=False)
@@ -96,8 +109,8 @@ def failover_report(
         loss = loss._replace(reset_time=RESET_FACTOR * root.one("resources").value("watchdog_timeout"))
     elif is_required:
         loss = loss._replace(fence_delay=0.0, awaits_lease=not all(cut_power))
-    manual = [group.number for group in manual_failovers(root, quorum, config.amf)]
-    lines = takeover_lines(loss, config.amf, describe, without_processes, manual)
+    manual = [group.number for group in manual_failovers(root, quorum, cluster)]
+    lines = takeover_lines(loss, cluster, describe, without_processes, manual)
     return [*lines, "immediately if the node shuts down cleanly"]
 
 

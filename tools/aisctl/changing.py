@@ -7,19 +7,17 @@ import os
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
 from aisexec.checking import read_configuration
+from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.load import Loaded, file_paths
-from aisexec.config.secrets import NOT_SHOWN, may_be_secret
+from aisexec.config.secrets import without_secrets
 from aisexec.config.types.options import COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import Change, File, Outcome, Result, State
 from aisexec_tools.aisctl import output
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
-
-_KEY_AND_REST: Final = re.compile(r"(.[\s#]*[\w.]*).*")
-"""A line of a diff. A comment or a wrong line may have a password before its first colon."""
 
 
 @dataclass(frozen=True)
@@ -39,14 +37,13 @@ class Proposal:
         return Change(files, self.state.base, self.allows_missing, is_check)
 
     def diff(self) -> str:
-        """Return a unified diff from the loaded files. It hides the lines of corosync.conf with passwords."""
+        """Return a unified diff from the loaded files. It hides the secrets of corosync.conf."""
         lines = []
         for name, text in self.texts.items():
             old, new = (dict(self.state.files)[name] or "").splitlines(), (text or "").splitlines()
             labels = f"{name} (in use)", self.sources.get(name, f"{name} (new)")
             for line in difflib.unified_diff(old, new, *labels, n=2, lineterm=""):
-                is_secret = name == COROSYNC_CONF and may_be_secret(line[1:].strip())
-                lines.append(_KEY_AND_REST.sub(rf"\1: {NOT_SHOWN}", line, count=1) if is_secret else line)
+                lines.append(line[0] + without_secrets(line[1:]) if name == COROSYNC_CONF else line)
         return "\n".join(lines)
 
     def findings(self, outcome: Outcome, kind: str) -> list[str]:
@@ -129,10 +126,10 @@ def checked(files: Files, proposal: Proposal) -> Outcome:
         return outcome
     path, texts, sources = proposal.state.path, proposal.texts, proposal.sources
     # Only the difference counts: the daemons have made the quick checks, and in their own environment.
-    quick, slow = (
-        _findings(read_configuration(path, thoroughly=one, replaced=texts)[0], path, sources)
-        for one in (False, True)
-    )
+    readings = [read_configuration(path, thoroughly=one, replaced=texts)[0] for one in (False, True)]
+    if COROSYNC_CONF in texts:
+        _refuse_shared_plugs(readings[0])
+    quick, slow = (_findings(one, path, sources) for one in readings)
     wrong, warnings = ([one for one in new if one not in old] for old, new in zip(quick, slow, strict=True))
     shown = {line.partition(": ")[2] for line in proposal.findings(outcome, "warnings")}
     warnings = [line for line in warnings if line not in shown]
@@ -163,7 +160,15 @@ def checked_here(
     }
     if config is None:
         raise CommandError("\n".join(["the check has failed on this node", *wrong]), details=document)
+    if COROSYNC_CONF in (texts or FILE_NAMES):
+        _refuse_shared_plugs(loaded)
     return document
+
+
+def _refuse_shared_plugs(loaded: Loaded) -> None:
+    """Refuse fences that hit the wrong machine even with --allow-missing, which waives all objections."""
+    for shared in shared_plugs(loaded.values):
+        raise CommandError(f"{shared.text}; {REMEDY}", details={"result": "refused"})
 
 
 def _findings(loaded: Loaded, main_file: str, sources: Mapping[str, str]) -> list[list[str]]:
@@ -187,3 +192,21 @@ def confirm_and_apply(
     if outcome.absent:
         text += f" Nodes that are down get the change when they return: {', '.join(outcome.absent)}."
     return proposal.document(outcome), text
+
+
+def with_fence_test(proposal: Proposal, document: dict[str, Any], text: str) -> tuple[dict[str, Any], str]:
+    """Test the fence devices that an applied change has altered, and add that to its result."""
+    if COROSYNC_CONF not in proposal.texts:
+        return document, text
+    from aisexec_tools.amf import fence_commands
+
+    old, new = (
+        read_configuration(proposal.state.path, thoroughly=False, replaced=texts)[0].values
+        for texts in (dict(proposal.state.files), proposal.texts)
+    )
+    tests = fence_commands.check_changed(old, new)
+    if problem := fence_commands.failure_of(tests):
+        output.warn(f"the change is applied, but {problem}; repair that, or run `aisctl config rollback`")
+    table = output.table(fence_commands.TEST_HEAD, fence_commands.device_table(tests))
+    text += f"\n\nTest of the changed fence devices, from this node:\n{table}" if tests else ""
+    return document | {"fence_tests": [one.as_json() for one in tests]}, text

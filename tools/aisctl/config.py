@@ -17,7 +17,14 @@ from aisexec.config.paths import config_path
 from aisexec.config.types.options import AMF_CONF, COROSYNC_CONF, FILE_NAMES
 from aisexec.services.configuration.distribution.messages import State
 from aisexec_tools.aisctl import output
-from aisexec_tools.aisctl.changing import Proposal, checked, checked_here, confirm_and_apply, service_table
+from aisexec_tools.aisctl.changing import (
+    Proposal,
+    checked,
+    checked_here,
+    confirm_and_apply,
+    service_table,
+    with_fence_test,
+)
 from aisexec_tools.aisctl.files_client import Files
 from aisexec_tools.aisctl.output import CommandError
 from libais import errors
@@ -160,7 +167,8 @@ def apply(paths: tuple[str, ...], allow_missing: bool) -> int:
     texts, sources = read_files(paths)
     with Files() as files:
         proposal = Proposal(files.state(), texts, sources, allow_missing)
-        output.result(*confirm_and_apply(files, proposal, f"Install {' and '.join(texts)} on all nodes?"))
+        applied = confirm_and_apply(files, proposal, f"Install {' and '.join(texts)} on all nodes?")
+    output.result(*with_fence_test(proposal, *applied))
     return output.OK
 
 
@@ -184,5 +192,6 @@ def rollback(name: str | None, allow_missing: bool) -> int:
         last = max(one.generation for one in known)
         texts = {one.name: one.previous for one in known if one.generation == last}
         proposal = Proposal(state, texts, allows_missing=allow_missing)
-        output.result(*confirm_and_apply(files, proposal, f"Roll {' and '.join(texts)} back on all nodes?"))
+        applied = confirm_and_apply(files, proposal, f"Roll {' and '.join(texts)} back on all nodes?")
+    output.result(*with_fence_test(proposal, *applied))
     return output.OK

@@ -181,7 +181,7 @@ def fence_test(node: str | None) -> None:
     from aisexec_tools.amf import fence_commands
 
     tests, problem = fence_commands.fence_test(node)
-    document = {"tests": [{**one._asdict(), "outcome": one.outcome.value} for one in tests]}
+    document = {"tests": [one.as_json() for one in tests]}
     if not (problem and output.wants_json()):
         output.result(document, output.table(fence_commands.TEST_HEAD, fence_commands.device_table(tests)))
     if problem:

@@ -9,7 +9,9 @@ from itertools import count
 from typing import Final
 
 from aisexec.config.fence_keys import fence_topology
+from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.load import load
+from aisexec.config.schema import Values
 from aisexec.services.fencing.fence_topology import REQUEST_KEY, TEST_REQUEST_KEY, RequestState, Target
 from aisexec_tools.amf.fence_test import DeviceTest, Outcome, check_devices
 from libais import amf_admin, cmap
@@ -53,9 +55,29 @@ def fence_test(node: str | None) -> tuple[list[DeviceTest], str]:
     # The daemons repeat the test with the settings in use, so that the status shows a failure or a repair.
     with suppress(CsException), cmap.Handle() as values:
         values.set_uint64(TEST_REQUEST_KEY, time.time_ns())
-    failures = (Outcome.FAILED, Outcome.NO_DEVICE) if node else (Outcome.FAILED,)
+    shared = "".join(f"{one.text}; {REMEDY}" for one in shared_plugs(loaded.values)[:1])
+    return tests, shared or failure_of(tests, needs_device=bool(node))
+
+
+def check_changed(old: Values, new: Values) -> list[DeviceTest]:
+    """Test the devices of the nodes that have other fence settings in `new` than in `old`."""
+    (before, _), (after, targets) = fence_topology(old), fence_topology(new)
+
+    def is_changed(target: Target) -> bool:
+        try:
+            return bool(after.levels(target)) and before.levels(target) != after.levels(target)
+        except ValueError:  # the check has warned of that node's options
+            return False
+
+    changed = list(filter(is_changed, targets))
+    return check_devices(after, changed, _members()) if changed else []
+
+
+def failure_of(tests: Sequence[DeviceTest], *, needs_device: bool = False) -> str:
+    """Return for which nodes a test has failed, or ""."""
+    failures = (Outcome.FAILED, Outcome.NO_DEVICE) if needs_device else (Outcome.FAILED,)
     failed = dict.fromkeys(one.node for one in tests if one.outcome in failures)
-    return tests, f"the test has failed for {', '.join(failed)}" if failed else ""
+    return f"the test has failed for {', '.join(failed)}" if failed else ""
 
 
 def device_table(tests: Sequence[DeviceTest]) -> list[tuple[str, ...]]:

@@ -45,6 +45,9 @@ class DeviceTest(NamedTuple):
     outcome: Outcome
     detail: str = ""
 
+    def as_json(self) -> dict[str, object]:
+        return self._asdict() | {"outcome": self.outcome.value}
+
 
 def check_devices(
     topology: Topology, targets: Iterable[Target], running: Collection[str] = ()

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
+from aisexec_tools.importing.assumed import Assumed
+
 ITSELF: Final = ""
 """The attribute name that stands for the element itself."""
 
@@ -167,7 +169,7 @@ class Result:
     amf: str
     """The text of amf.conf."""
     corosync: str
-    """Sections to merge into corosync.conf, or an empty string."""
+    """Sections to merge into corosync.conf, or an empty string. They are comments if any is not converted."""
     findings: tuple[Finding, ...]
     left_out: tuple[str, ...] = ()
     """The services that are commented out."""
@@ -178,10 +180,8 @@ class Result:
     """The service that each resource or instance of the input has become part of."""
     nodes: tuple[str, ...] = ()
     """The names of the nodes, if the input has them."""
-    fence_delay: float | None = None
-    """The seconds of `fence_delay`, or None if there is no fence device."""
-    watchdog_timeout: int = 0
-    """The seconds of `watchdog_timeout`, or 0 without self-fencing."""
+    assumed: Assumed | None = None
+    """The corosync.conf with the fence settings, or None if the format has none."""
     failover: tuple[str, ...] = ()
     """The lines of the report that say how long a failover takes."""
 

@@ -54,7 +54,9 @@ def report(result: Result, *, is_complete: bool = False) -> list[str]:
     """Return the lines of the report: the findings that need attention, or all of them, and a summary."""
     lines = [str(one) for one in (result.findings if is_complete else result.remarks)]
     lines += result.failover
-    if result.corosync:
+    if result.corosync.startswith("#"):
+        lines.append("The fence settings for corosync.conf are commented out.")
+    elif result.corosync:
         lines.append("The services need the fence settings for corosync.conf; see the top of the output.")
     if result.left_out:
         lines.append(f"Commented out: {', '.join(result.left_out)}")

@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.config.amf.parameters import read_parameters
 from aisexec.config.fence_keys import fence_topology
+from aisexec.config.fence_plugs import REMEDY, shared_plugs
 from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values, nearest
@@ -36,6 +37,9 @@ DEVICES_MAX: Final = 256
 
 SHORTEST_FENCE_MS: Final = 1000
 """No fence agent starts, logs in and switches a node off in less time."""
+
+UNKNOWN_DISKS: Final = "SBD_DEVICE"
+"""What an import writes for sbd's disks if it cannot find them. Fencing fails with it."""
 
 _WITH_OPTIONS: Final = ("fence", "agent", "node")
 _NAME: Final = re.compile(r"[A-Za-z0-9_.-]+")
@@ -84,6 +88,9 @@ class _FenceCheck:
         topology, targets = fence_topology(self._root)
         for node, target in zip(self._nodes, targets, strict=True):
             self._check_node(topology, node, target)
+        for shared in shared_plugs(self._root):  # no error, because release 1.5.0 ran with such a file
+            section = self._sections[shared.device.name]
+            problems.objection(section.where_of("fence" if section is amf else "agent"), shared.text, REMEDY)
         sections = (amf, *amf.all("fence_device"), *self._nodes)
         texts = (item.text for one in sections for item in one.items if item.key in _WITH_OPTIONS)
         if any(map(has_password, texts)) and self._machine.is_public(amf.where.file):
@@ -199,6 +206,9 @@ class _FenceCheck:
             if device.kind in POISON_PILL and section is not self._amf and section.value("status") == "yes":
                 text = f"{device.label} ignores 'status: yes' (node {name})"
                 problems.warning(where, text, "remove it; the status shows only that a message is written")
+            if (device.options or {}).get("devices") == UNKNOWN_DISKS:
+                write = f"replace {UNKNOWN_DISKS} with sbd's disks, separated by commas"
+                problems.objection(where, f"{device.label} has no disks (node {name})", write)
             if device.unfences and not device.has_status:
                 problems.error(where, f"{device.label} needs its status for unfencing", "remove 'status: no'")
             is_declined = section is not self._amf and section.value("unfence") == "no"

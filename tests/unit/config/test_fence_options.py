@@ -83,7 +83,7 @@ def test_secret_reaches_the_agent_and_nobody_else(command, name, value):
     text = f"agent: {command}\n# node: n1 {options}\n# {options}\nfence = {command}\n"
     state = SimpleNamespace(files=[("corosync.conf", "")])
     diff = changing.Proposal(state, {"corosync.conf": text}).diff()
-    assert "+agent: (not shown)" in diff
+    assert f"+agent: {command.split()[0]} " in diff
     assert "Canary" not in diff
 
 
@@ -116,3 +116,22 @@ def test_inner_timeouts_are_off_unless_one_is_set(agent, env):
 )
 def test_unfencing_is_read_from_the_action_on(actions, expected):
     assert wants_unfencing(actions) is expected
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("agent: fence_apc ip=pdu login=u password=x", "agent: fence_apc ip=pdu login=u password=?"),
+        ("  fence: -a 192.0.2.9 -l u -p x -n 3", "  fence: -a 192.0.2.9 -l u -p ? -n 3"),
+        ("node: n1 plug=3 --password a=b --ip pdu", "node: n1 plug=3 --password ? --ip pdu"),
+        ("fence: password_script=/etc/pw pasword=x", "fence: password_script=/etc/pw pasword=?"),
+        ("fence: password=one two 'passwd=a b'", "fence: password=? ? passwd=?"),
+        ("fence: ip=pdu password='open", "fence: ?"),
+        ("fence: /usr/local/bin/off user=x", "fence: /usr/local/bin/off ?"),
+        ("key: x", "key: ?"),
+    ],
+)  # fmt: skip
+def test_diff_hides_only_what_may_be_a_secret(line, shown):
+    state = SimpleNamespace(files=[("corosync.conf", "")])
+    diff = changing.Proposal(state, {"corosync.conf": line}).diff()
+    assert diff.splitlines()[-1] == "+" + shown.replace("?", "(not shown)")

@@ -83,7 +83,7 @@ def test_unfencing_is_kept():
     result = case("scsi.crm")
     assert "unfence: yes" in result.corosync
     assert checked(result)["alpha"][0][0].unfences
-    assert result.verdict is Verdict.EXACT
+    assert ["cuts no power" in one.reason for one in result.remarks] == [True]
 
 
 def test_sorted_set_of_pcs_asks_for_the_cib():

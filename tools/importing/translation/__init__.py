@@ -39,6 +39,8 @@ DEFAULTS: Final = (
     " or else 30 s, and 5 minutes for mounting.",
     "Monitors: Pacemaker checks only resources that have a monitor operation. aisexec checks every step, and"
     " the link of every address.",
+    "Busy mounts: the Filesystem agent kills the users of a disk at once. A 'mount' step waits for them until"
+    " its stop timeout, and then kills them.",
     "no-quorum-policy: a partition without quorum stops its services when its lease expires, and not at"
     " once.",
     "Without fencing, a failover waits for the lost node's lease and then for the stop timeouts of its"
@@ -54,11 +56,13 @@ def translate_cib(root: Element, file: str) -> Result:
     constraints = Constraints(cluster, resources)
     relations = Relations(cluster, constraints)
     Locations(cluster, resources, constraints, relations)
+    relations.require_checks_everywhere()
     relations.mark_optional()
     relations.count_copies()
     fencing = Fencing(cluster, resources.all)
     add_alerts(cluster)
     body = cluster.draft.finish()
+    fencing.report_manual_failovers(body)
     findings = sorted(account(root), key=lambda one: one.line)
     header = _header(file, findings, fencing.text(hides_secrets=True))
     return Result(
@@ -69,8 +73,7 @@ def translate_cib(root: Element, file: str) -> Result:
         DEFAULTS,
         {primitive.name: block.name for one in resources.all for primitive, block in one.services.items()},
         tuple(cluster.nodes),
-        fencing.delay,
-        fencing.watchdog_timeout,
+        fencing.assumed,
     )
 
 
@@ -88,7 +91,7 @@ def _header(file: str, findings: Sequence[Finding], corosync: str) -> Iterator[s
     yield from ("#", "# Differences from Pacemaker's defaults:")
     for note in DEFAULTS:
         yield from comment(f"- {note}", "  ")
-    if corosync:
+    if corosync and not corosync.startswith("#"):
         yield from (
             "#",
             "# Merge this into corosync.conf before the services start. Passwords are shown as '...'.",

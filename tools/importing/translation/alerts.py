@@ -41,7 +41,7 @@ def _add(cluster: Cluster, alert: Element, name: str, recipients: list[Element])
     meta = sum((cluster.sets.read(one, "meta_attributes") for one in holders), Settings())
     variables = sum((cluster.sets.read(one, "instance_attributes") for one in holders), Settings())
     block = cluster.draft.add("alert", name, alert)
-    block.inputs = [alert]
+    block.inputs = [alert, *cluster.sets.referenced(alert)]
     block.lines = [("run", shlex.quote(alert.get("path"))), ("user", USER), ("events", _events(alert))]
     if not meta.flag("enabled", otherwise=True):
         meta.refuse("enabled", "an alert cannot be disabled")

@@ -84,15 +84,20 @@ class Draft:
         self.blocks.append(Block(word, name, source))
         return self.blocks[-1]
 
+    @property
+    def common_loss(self) -> Finding | None:
+        """The first loss that concerns every service. The result is kept, so read it after all claims."""
+        return self._first_loss(self.inputs)
+
     def finish(self) -> str:
         """Comment out every block that has lost something or that the daemon rejects, and return the text."""
-        common = self._first_loss(self.inputs)
+        common = self.common_loss
         for block in self.blocks:
             if not all(map(_reads_back, block.body())):
                 block.source.refuse("amf.conf cannot hold one of its values")
                 block.left_out = "amf.conf cannot hold one of its values"
             elif loss := self._first_loss(block.inputs) or (common if block.word == "service" else None):
-                block.left_out = f"line {loss.line}: {loss.what}: {loss.reason}"
+                block.left_out = describe_loss(loss)
         for _ in range(ROUNDS_MAX):
             self._leave_out_dependants()
             lines = [(line, block) for block in self.blocks for line in _text(block)]
@@ -130,6 +135,11 @@ class Draft:
                 if not block.left_out:
                     block.left_out = f"it depends on {lost.name}, which is not converted"
                     pending.append(block)
+
+
+def describe_loss(loss: Finding) -> str:
+    """Return the reason that stands above what is commented out."""
+    return f"line {loss.line}: {loss.what}: {loss.reason}"
 
 
 def build(text: str, names: Sequence[str], problems: Problems) -> Cluster:

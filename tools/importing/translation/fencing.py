@@ -7,14 +7,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS
+from aisexec.config.amf.fence import DEVICES_MAX, SHORTEST_FENCE_MS, UNKNOWN_DISKS
+from aisexec.config.amf.protection import manual_failovers
+from aisexec.config.fence_plugs import shared_plugs
 from aisexec.config.limits import LINE_LENGTH_MAX
-from aisexec.config.types.failover_time import FENCE_DELAY_MS, RESET_FACTOR
+from aisexec.config.problems import Problems
+from aisexec.config.types.failover_time import RESET_FACTOR
 from aisexec.services.fencing.fence_agents import FABRIC, HEURISTICS, SECRET_OPTION, UNFENCING
 from aisexec.services.fencing.fence_topology import DEFAULT_DEVICE
 from aisexec_tools.importing.accounting import Element, Outcome
+from aisexec_tools.importing.assumed import Assumed
 from aisexec_tools.importing.translation import glue, values
 from aisexec_tools.importing.translation.cluster import Cluster
+from aisexec_tools.importing.translation.draft import ANY_NODES, build, comment, describe_loss
 from aisexec_tools.importing.translation.resources import META, Kind, Resource
 from aisexec_tools.importing.translation.settings import Option, Settings, claim, parsed, refuse_all
 from aisexec_tools.importing.translation.steps import OPERATION_KEYS, Primitive, operation_settings
@@ -50,9 +55,6 @@ DEFAULT_TIMEOUT_MS: Final = 60_000
 WATCHDOG_TIMEOUTS: Final = (2, 6, 120)
 """The lowest, the default and the highest `watchdog_timeout`, in seconds."""
 
-UNKNOWN_DISKS: Final = "SBD_DEVICE"
-"""Stands for sbd's disks if neither the input nor this machine names them. Fencing fails with it."""
-
 Levels = list[list[str]]
 
 
@@ -87,11 +89,13 @@ class Device:
 
 
 class Fencing:
-    """The fence settings of a CIB. If any is lost, no service is safe to run."""
+    """The fence settings of a CIB. If any is lost, no service and no other setting is safe to use."""
 
     def __init__(self, cluster: Cluster, resources: Sequence[Resource]) -> None:
         self._cluster = cluster
         self._devices: dict[str, Device] = {}
+        self._sources: dict[str, Element] = {}
+        """The primitive of each device."""
         self._levels: dict[str, Levels] = {}
         self._blocks_failed_stops = False
         self.watchdog_timeout = 0
@@ -110,6 +114,29 @@ class Fencing:
                 refuse_all(element, "fencing is disabled (stonith-enabled=false), so it is left out")
         self._read_stop_policies()
         self._check_dlm(resources)
+        # An input without nodes may still name them in its devices.
+        named = list(dict.fromkeys(node for one in self._devices.values() for node in one.nodes))
+        nodes = list(cluster.nodes) or (named if len(named) > 1 else ANY_NODES)
+        sections, by_node = self._sections(hides_secrets=False)
+        self.assumed = Assumed.of("".join(f"{line}\n" for line in sections), nodes, by_node)
+        for shared in shared_plugs(self.assumed.root):
+            self._sources[shared.device.name].refuse(f"{shared.text}; use pcmk_host_map or one device each")
+        if self.assumed.quorum.two_node and not self.assumed.cuts_power:
+            self._sources[next(name for name, one in self._devices.items() if not one.cuts_power)].differ(
+                "with two_node, a fence level that cuts no power never lets a node be taken over; add a power"
+                " switch to the level, or a third vote; otherwise run 'aisctl node confirm-off'"
+            )
+
+    def report_manual_failovers(self, amf: str) -> None:
+        """Record a difference for each service of this amf.conf whose disk only an operator can move."""
+        root, nodes = self.assumed
+        found = manual_failovers(root, self.assumed.quorum, build(amf, nodes, Problems()))
+        names = {group.label for group in found if len(nodes) > 1}
+        for block in self._cluster.draft.blocks:
+            if block.word == "service" and block.name in names:
+                block.source.differ(
+                    "it fails over only after confirm-off, because no fence or watchdog protects its disk"
+                )
 
     def _read_devices(self, resources: Sequence[Resource]) -> None:
         cluster = self._cluster
@@ -252,7 +279,7 @@ class Fencing:
         elif len(self._devices) == DEVICES_MAX:
             element.refuse(f"there are more than {DEVICES_MAX} fence devices")
         else:
-            self._devices[device.name] = device
+            self._devices[device.name], self._sources[device.name] = device, element
 
     def _complete_sbd(self, primitive: Primitive, options: dict[str, str], timeout: int) -> None:
         """Add what fence_sbd gets from Pacemaker's environment, or the plugin from sbd's configuration."""
@@ -347,16 +374,26 @@ class Fencing:
             level.refuse("it applies to no known node")
         return found
 
-    @property
-    def delay(self) -> float | None:
-        """The seconds of `fence_delay` with these settings, or None if there is no device."""
-        longest = max(self._delays)
-        return (longest if longest >= SHORTEST_FENCE_MS else FENCE_DELAY_MS) / 1000 if self._devices else None
-
     def text(self, *, hides_secrets: bool = False) -> str:
-        """Return the sections for corosync.conf, or "" if there is no device and no watchdog."""
+        """Return the sections for corosync.conf, or "" if there is no device and no watchdog.
+
+        They are commented out whenever all services are. A device without its refused setting may switch off
+        the wrong machine, and the rest of a level may leave a node running.
+        """
+        lines, by_node = self._sections(hides_secrets=hides_secrets)
+        if by_node:
+            lines.append("nodelist {")
+            for node, line in by_node.items():
+                lines += ["    node {", f"        name: {node}", f"        {line}", "    }"]
+            lines.append("}")
+        if lines and (loss := self._cluster.draft.common_loss):
+            lines = [*comment(f"NOT CONVERTED: {describe_loss(loss)}"), *(f"# {line}" for line in lines)]
+        return "".join(f"{line}\n" for line in lines)
+
+    def _sections(self, *, hides_secrets: bool) -> tuple[list[str], dict[str, str]]:
+        """Return the lines of the sections other than `nodelist`, and the nodes' own lines."""
         if not self._devices and not self.watchdog_timeout:
-            return ""
+            return [], {}
         lines = ["amf {"]
         if self.watchdog_timeout:
             watchdog = ("watchdog_device: /dev/watchdog", f"watchdog_timeout: {self.watchdog_timeout}")
@@ -376,13 +413,7 @@ class Fencing:
         for device in self._devices.values():
             inner = device.lines(hides_secrets=hides_secrets)
             lines += ["    fence_device {", *(f"        {line}" for line in inner), "    }"]
-        lines.append("}")
-        if by_node:
-            lines.append("nodelist {")
-            for node, line in by_node.items():
-                lines += ["    node {", f"        name: {node}", f"        {line}", "    }"]
-            lines.append("}")
-        return "".join(f"{line}\n" for line in lines)
+        return [*lines, "}"], by_node
 
 
 _REBOOTS: Final = {"reboot": True, "off": False, "poweroff": False}

@@ -24,6 +24,8 @@ class Relations:
         """The resources that run with each resource, and whether they have a say in its placement."""
         self.separations: list[Colocation] = []
         """The colocations that have become `apart`."""
+        self._beside_checks: list[tuple[Resource, Resource]] = []
+        """Each service that must run with a resource that has become a node check, and that resource."""
         merged = self._merge_addresses(constraints)
         for colocation in constraints.colocations:
             if colocation.dependent.reference.resource not in merged:
@@ -36,6 +38,11 @@ class Relations:
     def follow(self, resource: Resource, primary: Resource, *, has_influence: bool) -> None:
         followers = self.followers.setdefault(primary, {})
         followers[resource] = followers.get(resource, False) or has_influence
+
+    def require_checks_everywhere(self) -> None:
+        """Comment out a service that runs with a node check, if that check does not run on all nodes."""
+        for service, check in self._beside_checks:
+            service.inputs += check.inputs
 
     def mark_optional(self) -> None:
         """Write `optional` for the services that have no say in the placement of any service."""
@@ -117,6 +124,10 @@ class Relations:
             return
         if dependent.resource.kind is Kind.FENCE_DEVICE:
             element.differ("every node can use every fence device")
+            return
+        is_beside_check = primary.resource.kind is Kind.NODE_CHECK and primary_role == "started"
+        if is_beside_check and one.score > 0 and self._cluster.is_symmetric and dependent.resource.head:
+            self._beside_checks.append((dependent.resource, primary.resource))  # every node satisfies it
             return
         if not _are_services([one.dependent, one.primary]):
             element.refuse("fence devices and node checks are not placed")

@@ -148,13 +148,16 @@ class Resources:
         own_parameters, own = sets.read(element, "instance_attributes"), sets.read(element, "meta_attributes")
         self._cluster.ignore_utilization(element)
         if element.tag == "primitive":
-            own.ignore(CLONE_KEYS[:-2], "only a clone reads it")
+            _ignore_clone_options(own, resource)
             resource.primitives.append(
                 self._primitive(element, resource, (own_parameters, parameters), (own, meta))
             )
         else:
-            own.judge(GROUP_META if element.tag == "group" else CLONE_META)
-            if element.tag != "group":
+            if element.tag == "group":
+                _ignore_clone_options(own, resource)
+                own.judge(GROUP_META)
+            else:
+                own.judge(CLONE_META)
                 if sum(1 for _ in element.all("primitive", "group")) > 1:
                     element.refuse("a clone has exactly one resource")
                 resource.clone = own
@@ -181,6 +184,7 @@ class Resources:
             resource.inputs += [template, *sets.referenced(template)]
             from_template = sets.read(template, "instance_attributes"), sets.read(template, "meta_attributes")
             self._cluster.ignore_utilization(template)
+            _ignore_clone_options(from_template[1], resource)
             agent = template
         claim(agent, "class", "provider", "type")
         own = self._operations(element)
@@ -280,6 +284,13 @@ class Resources:
             block.lines.append(("promoted", "all" if promoted >= nodes > 0 else str(promoted)))
         if promoted == 1 or not is_everywhere:
             block.lines.append(("standby", "all" if is_everywhere else str(copies - promoted)))
+
+
+def _ignore_clone_options(meta: Settings, resource: Resource) -> None:
+    """Claim a clone's options on another element. Inside a clone, Pacemaker reads globally-unique there."""
+    meta.ignore((*CLONE_KEYS[:-2], *CLONE_META), "only a clone reads it")
+    if resource.clone is not None:
+        meta.judge({"globally-unique": CLONE_META["globally-unique"]})
 
 
 def _operation_key(operation: Element) -> tuple[str, bool]:
