@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from aisexec_tools.sim.plans.step import Step, Times, Worker
 from aisexec_tools.sim.services.amf.cluster import MEMBERS, REPLICATED, SA_AWARE, SERVICES
 from aisexec_tools.sim.services.amf.left_alone import instance_name
@@ -58,8 +60,10 @@ def draw_work(worker: Worker) -> list[Step]:
         steps.append(worker.step("amf.restart", draw.choice(("kill", "upgrade"))))
     if draw.random() < 0.3:
         steps += _maintenance(worker)
-    if draw.random() < 0.2:
-        steps += _service_maintenance(worker)
+    # A generator of its own leaves the other steps of every seed as they are.
+    owner = worker._replace(random=Random(f"{worker.pid} {worker.begin}"))
+    if owner.random.random() < 0.2:
+        steps += _service_maintenance(owner)
     return steps
 
 
