@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from difflib import get_close_matches
 from typing import Final
 
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
@@ -92,6 +91,8 @@ def _shown(word: str, previous: str) -> str:
 
 def _is_secret_name(option: str) -> bool:
     """Return True for the name of a secret option, even if it is misspelt."""
+    from difflib import get_close_matches  # imported late, because the daemon shows no diffs
+
     name = option.lstrip("-")
     is_near = bool(get_close_matches(name, ("password", "passwd", "secret", "token"), cutoff=0.75))
     is_path = name.endswith(("script", "file", "path"))
