@@ -99,6 +99,7 @@ MAY_IMPORT: dict[str, set[str]] = {
             "aisexec.services.configuration.distribution.limits",
             "aisexec.services.configuration.distribution.messages",
             "aisexec.config.types.options", "aisexec_ipc.layouts", "libais", "aisexec_tools.aisctl",
+            "aisexec_tools.amf.fence_commands",  # to test the fence devices that they change
         }
         for name in ("changing", "config", "files_client", "init", "membership", "new_nodes", "scripts")
     },
