@@ -109,7 +109,9 @@ class Chores:
         if files.FENCE in (text := node.texts[COROSYNC_CONF]):
             given = {COROSYNC_CONF: files.with_fence_devices(text)}
             run(node, "aisctl", "config", "apply", COROSYNC_CONF, given=given)
-        new.texts = dict(node.texts)
+        new.texts, voters = dict(node.texts), self._site.voters
+        if voters:  # amf.conf then names the services' nodes, so the new one only votes
+            voters[new.nodeid] = voters.get(node.nodeid, "same")
         self._site.do(new.start)
 
     def remove(self, node: ConfiguredNode, old: ConfiguredNode) -> None:
