@@ -146,6 +146,20 @@ def test_renamed_service_is_not_taken_for_a_copy(conf, monkeypatch):
     assert not any("stop" in argv for argv in probes)
 
 
+@pytest.mark.parametrize("is_alone", [True, False], ids=["second program", "lone program"])
+def test_step_that_has_kept_its_old_name_is_no_copy_for_the_next_daemon(is_alone):
+    confs = UNIT, UNIT.replace("}", " run = /bin/web\n}")
+    old, new = confs if is_alone else reversed(confs)
+    cluster = started(old)
+    main = systemd(cluster, "alpha").unit("db.service").main
+    cluster.reload(new)
+    cluster.pass_time(2)
+    cluster.node("alpha").guard.restart("upgrade")
+    cluster.pass_time(PROBE_INTERVAL + 5)
+    assert main.is_alive
+    assert health(cluster).state is Health.HEALTHY
+
+
 def test_unit_that_another_service_runs_is_no_copy():
     cluster = started(UNIT)
     main = systemd(cluster, "alpha").unit("db.service").main

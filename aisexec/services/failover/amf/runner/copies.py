@@ -136,6 +136,7 @@ class Copies:
 
     def on_guard_resumed(self) -> None:
         """Check what the guard does not hold, because an earlier daemon may not have finished doing so."""
+        self.load()  # the units have just given their steps the names under which the guard holds them
         idle = {key for key, one in self._targets.items() if one.component.name not in one.unit.running}
         self._neighbours.unprobed &= idle
         self._check(idle)
