@@ -117,6 +117,17 @@ def test_clear_resets_the_count(target):
     assert crash(cluster, 2) == ["alpha", "beta"]
 
 
+def test_reload_gives_no_role_to_a_node_that_has_reached_the_threshold():
+    text = web("migration_threshold = 1", "nodes = alpha beta gamma", "failback = 0s")
+    cluster = started(text)
+    assert crash(cluster, 2, every=70) == ["beta", "gamma"]
+    cluster.pass_time(10)
+    serial = cluster.engine().table.last_serial
+    cluster.reload(text + web("enabled = no", name="other"), at="gamma")
+    cluster.pass_time(5)
+    assert (cluster.running("web"), cluster.engine().table.last_serial) == (["gamma"], serial)
+
+
 def test_count_survives_a_reload_and_other_daemons_but_not_its_own():
     cluster = started(web())
     crash(cluster)

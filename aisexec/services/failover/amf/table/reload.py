@@ -106,6 +106,8 @@ def _copy_states(
         if was.components != with_component_names(now, was.components).components:
             # The unit's new configuration may have fixed the cause of its failure.
             state.fault, state.has_failed = "", False
+        elif before in old.failures:  # the scheduler may run before the unit's node has repeated its count
+            new.failures[after] = old.failures[before]
         new.units[after] = state
         if before in old.fitness:
             new.fitness[after] = old.fitness[before]
