@@ -77,6 +77,22 @@ def test_failed_action_has_its_exit_status_and_reason_without_passwords(commands
     assert first.output == "(not shown) fails at pg://me:(not shown)@db \x1b[2J"
 
 
+@pytest.mark.parametrize("action", ["start", "promote", "monitor"])
+def test_no_entry_and_no_status_repeats_a_password_that_an_agent_has_printed(action, commands):
+    cluster = started(DB, 2)
+    commands[action] = 0.1, 1, "ocf-exit-reason:hunter22 fails at pg://me:sesame@db\n"
+    assert cluster.order(Operation.RESTART, "db") == "OK"
+    shown = ""
+    for _ in range(6):
+        cluster.pass_time(0.5)
+        shown += repr((cluster.health(), cluster.why("db")))
+    states = texts(cluster, EventKind.STATE)
+    assert any("(not shown) fails at" in one for one in states)
+    shown += repr(cluster.events())
+    assert "hunter22" not in shown
+    assert "sesame" not in shown
+
+
 def test_planned_move_records_its_actions_and_no_failure():
     cluster = started(DB, 2)
     ((source,),) = (one.active for one in cluster.health().services)

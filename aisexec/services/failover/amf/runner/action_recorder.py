@@ -269,7 +269,7 @@ class ActionRecorder:
             step=short_name(action.component.name),
             action=action.name,
             milliseconds=round(1000 * (context.now - action.began)),
-            output=last_output(action.component, output),
+            output=last_output(action.unit, output),
             has_failed=has_failed,
         )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from aisexec.config.types.cluster import META, Component
@@ -10,6 +11,7 @@ from aisexec.services.base.programs import UNKNOWN_STATUS, Command, Ended, Ran
 from aisexec.services.failover.amf.drivers import ocf
 from aisexec.services.failover.amf.drivers.process import NO_OPERATION
 from aisexec.services.failover.amf.drivers.systemd import SHOW_START_TIMEOUT
+from aisexec.services.failover.amf.runner.unit_state import LocalUnit
 from aisexec.services.fencing.fence_agents import SECRET_OPTION
 from aisexec_guard.protocol import NOT_SHOWN, SECRET_MIN
 
@@ -60,17 +62,25 @@ def outcome_of(result: Ran | Ended, *, is_agent: bool, has_failed: bool) -> str:
     return f"exited with status {result.status}" + (f" ({meaning})" if meaning else "")
 
 
-def last_output(component: Component, output: str) -> str:
-    """Return an agent's exit reason, or else the last line of some output, without the step's passwords."""
+def last_output(unit: LocalUnit, output: str) -> str:
+    """Return an agent's exit reason, or else the last line of some output, without the unit's passwords."""
     lines = output.strip().splitlines()
     reasons = [line.removeprefix(ocf.EXIT_REASON) for line in lines if line.startswith(ocf.EXIT_REASON)]
-    text = (reasons or lines or [""])[-1].strip()
+    return without_secrets(unit, (reasons or lines or [""])[-1].strip())
+
+
+def without_secrets(unit: LocalUnit, text: str) -> str:
+    """Return a text without the passwords of a unit's steps, both as they run and as they are configured."""
     if not text:
         return ""
+    secrets = {secret for one in (*unit.components, *unit.config.components) for secret in _secrets(one)}
+    for secret in sorted(secrets, key=lambda one: (-len(one), one)):
+        text = text.replace(secret, NOT_SHOWN)
+    return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)
+
+
+def _secrets(component: Component) -> Iterator[str]:
     check = component.check.argv if component.check else ()
     words = (*component.instantiate, *component.terminate, *component.cleanup, *component.prepare, *check)
     settings = [*component.env, *(word.partition("=")[::2] for word in words)]
-    secrets = (one for name, one in settings if len(one) >= SECRET_MIN and SECRET_OPTION.fullmatch(name))
-    for secret in sorted(secrets, key=len, reverse=True):
-        text = text.replace(secret, NOT_SHOWN)
-    return _URL_PASSWORD.sub(rf"\1{NOT_SHOWN}@", text)
+    return (one for name, one in settings if len(one) >= SECRET_MIN and SECRET_OPTION.fullmatch(name))

@@ -17,6 +17,7 @@ from aisexec.services.failover.amf.messages import (
     UnitFailed,
     UnitPresence,
 )
+from aisexec.services.failover.amf.runner.action_results import without_secrets
 from aisexec.services.failover.amf.runner.trouble import trouble_of
 from aisexec.services.failover.amf.runner.unit_state import Activity, LocalUnit
 from aisexec.services.failover.amf.table.records import ACTIVE, STANDBY
@@ -75,7 +76,7 @@ class UnitReporter:
 
     def send_presence(self, presence: Presence, note: str = "") -> None:
         """Report the unit's presence state, with an optional note for the history."""
-        self._presence = presence
+        self._presence, note = presence, without_secrets(self._unit, note)
         self._env.host.send(UnitPresence(self._unit.config.number, presence, note))
 
     def on_presence_delivered(self, presence: Presence) -> None:
@@ -108,7 +109,8 @@ class UnitReporter:
         """
         host, config = self._env.host, self._unit.config
         report, known = trouble_of(self._unit), host.table.troubles.get(config.number)
-        reason = report.reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
+        reason = without_secrets(self._unit, report.reason)
+        reason = reason.encode("utf-8", "backslashreplace")[:TEXT_MAX].decode("utf-8", "ignore")
         report = report._replace(reason=reason)
         loop_left = self._unit.escalation.loop.seconds_left(host.context.now)
         if loop_left and (self._loop_end is None or not self._loop_end.pending):
@@ -160,8 +162,8 @@ class UnitReporter:
         """Report that the unit has failed and stopped. The report ends all of the unit's assignments."""
         unit = self._unit
         serial = max((one.serial for one in unit.assignments.values()), default=0)
-        message = UnitFailed(unit.config.number, serial, unit.failure, unit.auto_repair, node_failed)
-        self._env.host.send(message)
+        reason = without_secrets(unit, unit.failure)
+        self._env.host.send(UnitFailed(unit.config.number, serial, reason, unit.auto_repair, node_failed))
 
     def send_steady_state(self) -> None:
         """Report the presence state and confirm all assignments. Called when the unit has no step left."""
