@@ -78,6 +78,19 @@ def test_takeover_waits_for_the_operator_and_other_services_do_not():
     assert cluster.runs("files", "beta", within=1)
 
 
+@pytest.mark.parametrize("entity", ["db", "gamma"])
+def test_takeover_does_not_wait_for_a_change_that_maintenance_defers_in_another_service(entity):
+    db = "service db {\n unit = db.service\n nodes = gamma beta\n}\n"
+    cluster = started(FILES + db)
+    assert cluster.order(Operation.MAINTENANCE_ON, entity) == "OK"
+    cluster.reload(FILES + db.replace("db.service", "pg.service"))
+    cluster.pass_time(1)
+    cluster.node("alpha").power_off()
+    assert waits(cluster)
+    confirm_off(cluster, "alpha", at="gamma")
+    assert cluster.runs("files", "beta", within=1)
+
+
 def test_status_names_the_operator_before_the_lease_has_expired():
     cluster = started()
     cluster.node("alpha").power_off()

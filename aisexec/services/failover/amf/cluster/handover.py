@@ -87,6 +87,6 @@ class Handover:
 
     @property
     def _can_proceed(self) -> bool:
-        table = self._status.table
-        is_frozen = table.is_in_maintenance(self._status.nodeid) or bool(self._local.neighbours.new)
+        table, neighbours = self._status.table, self._local.neighbours
+        is_frozen = table.is_in_maintenance(self._status.nodeid) or bool(neighbours.new or neighbours.barred)
         return table.phase is Phase.WORKING and not is_frozen

@@ -66,10 +66,14 @@ class ReloadBarrier:
 
         `lost` holds the absent or mismatched nodes that may still run services. The new units wait for the
         mismatched ones among them, which have another amf.conf and so might run a new unit under its old
-        name. The units in `barred` stay blocked, because they wait for a disk (see disks.py).
+        name. The units in `barred` stay blocked, because they wait for a disk (see disks.py). A unit that has
+        waited only for its disk needs no `ReloadApplied`, which maintenance can delay indefinitely.
         """
-        new, local = self._local.neighbours.new, self._local
-        if new <= barred or self._awaited or not local.runs_only() or self._status.table.mismatched & lost:
+        local, neighbours = self._local, self._local.neighbours
+        is_due = bool(neighbours.new and not self._awaited) or not neighbours.barred <= barred
+        if not is_due or not local.runs_only() or self._status.table.mismatched & lost:
             return False
-        new &= barred
+        neighbours.barred &= barred
+        if not self._awaited:
+            neighbours.new.clear()
         return True

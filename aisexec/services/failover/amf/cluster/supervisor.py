@@ -130,7 +130,7 @@ class Supervisor:
         # After a daemon restart, the guard's lease is still running although this daemon has none yet.
         has_lapsed = lease.has_lapsed and not self.readoption.is_pending
         disks.update(is_void=self._must_report_idle or has_lapsed or lease.pause_recovery.is_waiting)
-        self._local.neighbours.new |= disks.barred
+        self._local.neighbours.barred |= disks.barred
         return disks.barred
 
     def recheck(self) -> None:

@@ -462,7 +462,7 @@ class LocalUnits:
 
     def _may_have_remains(self, unit: LocalUnit) -> bool:
         """Return True if a stray of the unit, or a component removed from it, might still be running."""
-        return unit.has_stuck_stray or (unit.config.name in self.neighbours.new and not self.runs_only())
+        return unit.has_stuck_stray or (unit.is_held_back and not self.runs_only())
 
     def _on_availability(self, unit: LocalUnit) -> None:
         if unit.removed_with is None:

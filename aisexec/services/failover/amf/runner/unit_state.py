@@ -69,6 +69,8 @@ class Neighbours:
 
     Such a unit might be a renamed one that still runs under its old name (see cluster/reload_barrier.py).
     """
+    barred: set[str] = field(default_factory=set)
+    """The names of the units that must not start yet, because they wait for a disk (see cluster/disks.py)."""
     unstoppable: set[str] = field(default_factory=set)
     """The components whose failed stop is a reason to fence this node."""
     unprobed: set[StepKey] = field(default_factory=set)
@@ -220,6 +222,11 @@ class LocalUnit:
         return self.env.host.table.is_in_maintenance(self.config.nodeid)
 
     @property
+    def is_held_back(self) -> bool:
+        """True if the unit must not start yet, because a reload has added it or it waits for a disk."""
+        return self.config.name in self.neighbours.new or self.config.name in self.neighbours.barred
+
+    @property
     def is_left_to_owner(self) -> bool:
         """True if the service's own maintenance suspends the unit's checks, restarts and reconfiguration.
 
@@ -260,11 +267,11 @@ class LocalUnit:
         """What this unit is allowed to do now. This is the node's mode, with two exceptions.
 
         The mode is STOP while the unit's failure is being reported. It is HOLD during maintenance, and while
-        the unit has been added by a reload and must not start yet (`Neighbours.new`).
+        the unit is held back.
         """
         if self.env.host.mode is Mode.STOP or self.failure:
             return Mode.STOP
-        if self.is_in_maintenance or self.config.name in self.neighbours.new:
+        if self.is_in_maintenance or self.is_held_back:
             return Mode.HOLD
         return self.env.host.mode
 
@@ -304,8 +311,7 @@ class LocalUnit:
     @property
     def is_supervised(self) -> bool:
         """True if the node's mode is HOLD, but this unit still runs the health checks of its components."""
-        is_barred = self.is_in_maintenance or self.config.name in self.neighbours.new
-        return self.env.host.is_supervising and not is_barred
+        return self.env.host.is_supervising and not (self.is_in_maintenance or self.is_held_back)
 
     @property
     def restarts_in_place(self) -> bool:
