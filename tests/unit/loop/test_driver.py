@@ -17,6 +17,7 @@ from aisexec.net.base import LinkChange, NetStats, Received, Transport
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.base.service import Service
 from aisexec.services.fencing.engine import FenceMonitor
+from aisexec.services.history.engine import History
 from aisexec.totem.settings import Settings
 from aisexec.turn import _turn
 from aisexec_ipc.server.server import Server
@@ -112,7 +113,7 @@ def env(monkeypatch: pytest.MonkeyPatch) -> Iterator[Setup]:
 def test_stored_state_is_read_once_before_the_network_and_all_timers_start(monkeypatch, request) -> None:
     """A large journal takes longer than the watchdog's timeout, and than the wait for the other nodes."""
     steps = []
-    for kind in (Service, FenceMonitor):
+    for kind in (Service, FenceMonitor, History):
         monkeypatch.setattr(kind, "restore", lambda self: steps.append(("restore", self.id)))
     monkeypatch.setattr(Network, "start", lambda self, on_ready: steps.append("network"))
     services = request.getfixturevalue("env").driver._executive.services

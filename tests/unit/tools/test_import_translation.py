@@ -398,7 +398,7 @@ def test_values_read_back_unchanged_or_are_refused():
         root = parse(result.amf.encode(), "", Problems())
         assert not root.items
         assert {one.name for one in root.blocks} <= {"g", "k", "mail"}
-        assert len(result.corosync.splitlines()) in (0, 11)
+        assert sum(not line.startswith("#") for line in result.corosync.splitlines()) in (0, 11)
         for block in root.blocks:
             lines = {item.key: item.value for item in block.items}
             assert len(lines) == len(block.items) == {"g": 8, "k": 6, "mail": 5}[block.name]
