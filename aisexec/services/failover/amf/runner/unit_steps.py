@@ -231,8 +231,8 @@ class UnitSteps:
         recovery = unit.escalation.choose(fault, self._now, by_windows=not unit.counts_failures)
         self._count_failure(component)
         is_exhausted = 0 < unit.group.migration_threshold <= unit.failures
-        if is_exhausted and recovery in RESTARTS and unit.mode is Mode.RUN:  # only a term can move it
-            if has_better_node(self._env.host.table, unit.config):
+        if is_exhausted and recovery in RESTARTS:
+            if unit.mode is Mode.RUN and has_better_node(self._env.host.table, unit.config):  # needs a term
                 yield from self._fail(f"{reason}; failure {unit.failures} on this node", moves=True)
                 return
             # With no better node, restarts go on. Those that bring no useful time of service must back off.
