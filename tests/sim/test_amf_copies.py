@@ -241,11 +241,15 @@ def test_nothing_in_maintenance_is_probed(entity, counts, monkeypatch):
     assert (len(beta), len(gamma)) == counts
 
 
+def is_probe(command):
+    return "--property=ActiveState" in command.argv
+
+
 def test_result_is_discarded_if_the_service_has_come_and_gone(monkeypatch):
     cluster = started(UNIT)
     guard, held = cluster.node("beta").guard, []
     run = guard.run
-    monkeypatch.setattr(guard, "run", lambda *ask: held.append(ask) if "show" in ask[2].argv else run(*ask))
+    monkeypatch.setattr(guard, "run", lambda *ask: held.append(ask) if is_probe(ask[2]) else run(*ask))
     assert cluster.wait(lambda: held, PROBE_INTERVAL + 2)
     for name in ("beta", "alpha"):
         assert cluster.order(Operation.SI_SWAP, "db", name) == "OK"

@@ -30,7 +30,7 @@ class Script:
         self.alpha = alpha = cluster.node("alpha")
 
         def mount(actions, number, *rest):
-            if actions._programs is alpha.machine.programs:
+            if actions._programs._programs is alpha.machine.programs:
                 self.mounts.append(number)
             actions._programs.mount(number, *rest)
 

@@ -280,7 +280,7 @@ def test_guard_is_told_to_stop_a_backing_device_after_its_file_system():
     run = programs.run
 
     def listen(number, component, command, timeout):
-        if component.startswith("safComp="):  # skip the search for strays
+        if component.startswith("safComp=") and "show" not in command.argv:  # skip probes and queries
             asked.setdefault(component.partition(",")[0], command.last)
         run(number, component, command, timeout)
 

@@ -150,7 +150,8 @@ def test_outdated_step_is_awaited_in_the_order_of_the_new_file():
     cluster = Failover(services(a=AGENT % 10, b=AGENT % 20)).start()
     cluster.pass_time(2)
     cluster.node("alpha").guard.inject("stuck", "b", 1000)
-    cluster.reload(services(a=AGENT % 10, b=f"after = a\n{AGENT % 1}"))
+    changed = (AGENT % 1).replace("\n", " changed=yes\n", 1)  # a new timeout alone would restart nothing
+    cluster.reload(services(a=AGENT % 10, b=f"after = a\n{changed}"))
     cluster.pass_time(1)
     assert cluster.engine()._takeover._stages.total == 30
 

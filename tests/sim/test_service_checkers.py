@@ -9,10 +9,12 @@ import pytest
 
 from aisexec.icmap import text
 from aisexec.services.failover.amf.messages import EntryKind, SnapshotEntry
+from aisexec.services.history.entries import Entry
 from aisexec.services.ledger.charter import Use, Voters
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.health import Health, ServiceHealth
+from aisexec_ipc.history import EventKind
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
@@ -21,12 +23,15 @@ from aisexec_tools.sim.checkers import (
     ledger_progress,
     left_behind,
     newcomers,
+    next_steps,
     one_moment,
     references,
+    true_health,
 )
 from aisexec_tools.sim.checkers.guard_rules import CHECKERS as GUARD_CHECKERS
 from aisexec_tools.sim.checkers.registry import ALL, Checker
 from aisexec_tools.sim.cluster import notifier
+from aisexec_tools.sim.cluster.agents import OLD_PARAMETERS
 from aisexec_tools.sim.cluster.components import IN_MAINTENANCE
 from aisexec_tools.sim.cluster.history import (
     Answered,
@@ -52,9 +57,10 @@ from aisexec_tools.sim.cluster.history import (
 )
 from aisexec_tools.sim.cluster.ledger_snapshot import LedgerSnapshot
 from aisexec_tools.sim.cluster.programs import BREACH
+from aisexec_tools.sim.operations.logbook import Command, Outage, Refusal
 from aisexec_tools.sim.plans.plan import Votes
 from aisexec_tools.sim.services import amf, ckpt, clm, evs, evt, lck, msg
-from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES
+from aisexec_tools.sim.services.amf.cluster import DISK_KEY, FILES, WITH_UNIT
 from aisexec_tools.sim.services.amf.snapshot import AmfSnapshot
 from aisexec_tools.sim.services.ckpt import failover
 from aisexec_tools.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
@@ -122,13 +128,19 @@ def view(number: int, *members: int) -> ViewSnapshot:
     )
 
 
+PROMOTIONS = tuple(
+    Entry(nodeid, EventKind.ACTION, "", unit="safApp=db", nodeid=nodeid, step="replica", action="promote")
+    for nodeid in (1, 2)
+)
+
+
 def known(active: int = 1, unit: int = 0, standby: int = 1) -> AmfSnapshot:
     """Return an AMF snapshot in which service `one` is assigned to `unit` and has `active` active units."""
     given = SnapshotEntry(EntryKind.ASSIGNMENT, unit, 0, 1, 3, 7)
     actives, failed = {"one": active, "two": 1, "three": 1}, {"one": 0, "two": 0}
     return AmfSnapshot(
         (given,), frozenset({1, 2}), True, actives, failed, usable={"three": 2}, standby={"three": standby}
-    )
+    )._replace(history=PROMOTIONS)
 
 
 RUNS, ENDS, RUNS_NEXT = (
@@ -593,6 +605,26 @@ def two_workers(history: History) -> None:
         worker(incarnation, "job", 1, 7, (1, 100), 1)(history)
 
 
+def noted(entry) -> Corruption:
+    """Return a change that adds an entry to the simulated operator's logbook."""
+    return lambda history: history.logbook.append(entry)
+
+
+def copy_is_stopped(history: History) -> None:
+    """Let a copy end that an operator has started long after the service was added."""
+    history.steps.append((1.0, "edit", ()))
+    events = ((30.0, amf.copies.BY_HAND), (40.0, amf.copies.COPY_ENDED))
+    history.records += [runs(6.0, WITH_UNIT), *(Notified(at, B, 0, event, ()) for at, event in events)]
+
+
+def stopped_in_its_maintenance(history: History) -> None:
+    program = runs(20.0, "two")
+    user = program._replace(content=(program.content[0].replace("program", "user"),))
+    order = call(21.0, A, 99, 1, "amf.order", "maintenance_on", amf.left_alone.instance_name("two"))
+    history.records += [Connected(19.0, A, 99, "amf"), program, user, *order]
+    history.records.append(user._replace(at=23.0, event="ended"))
+
+
 BAD: list[tuple[str, Checker, Corruption]] = [
     ("no answer", answers.check, instead(WRITTEN)),
     ("two answers", answers.check, instead(WRITTEN, WRITTEN, WRITTEN._replace(call=0))),
@@ -685,6 +717,14 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("ended without need", amf.kept.check, left_alone),
     ("held but not restarted", amf.supervised.check, not_restarted),
     ("restarted at its threshold", amf.moved.check, restarted_at_the_threshold),
+    ("an advised command fails", next_steps.check,
+     noted(Refusal(Command(9.0, 9.1, 1, ("aisctl", "node", "confirm-off", "2"), 1, "", "there is no node")))),
+    ("a short outage stops a service", true_health.check, noted(Outage(5.0, 6.0, 1, 1.5))),
+    ("a parameter is never reloaded", amf.changed.check,
+     adding(Notified(9.0, A, 0, OLD_PARAMETERS, ("db",)))),
+    ("a probe stops a copy", amf.copies.check, copy_is_stopped),
+    ("stopped in its own maintenance", amf.left_alone.check, stopped_in_its_maintenance),
+    ("a start is not in the history", amf.explained.check, adding(runs(4.0, "one"))),
     ("slower than what-if", amf.predicted.check, later_than_predicted),
     ("no node was fenced", amf.fenced.check, cut_off),
     ("two are active", amf.roles.check, instead(HAS_STOPPED)),
