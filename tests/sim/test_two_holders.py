@@ -393,11 +393,12 @@ heal 40
 
 
 @pytest.mark.tier("test")
-def test_longer_lease_is_used_only_once_a_restart_would_find_it():
-    def lease_while_the_disk_is_full():
-        simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
-        network, seen = simulation.network, []
-        disk = network.nodes[1].disk
+@pytest.mark.parametrize(("full", "lease"), [((1, 2), 3.2), ((1,), 23.0)])
+def test_longer_lease_is_used_only_once_disks_that_cover_have_it(full, lease):
+    simulation = Simulation(parse(RELIED_NOT_STORED), trace=False)
+    network, seen = simulation.network, []
+
+    def refuse_ledger(disk):
         store, is_stored, failed = disk.store, disk.is_stored, set()
 
         def store_unless_full(name, content):
@@ -408,10 +409,11 @@ def test_longer_lease_is_used_only_once_a_restart_would_find_it():
                 store(name, content)
 
         disk.store, disk.is_stored = store_unless_full, lambda name: name not in failed and is_stored(name)
-        network.at(9.8, lambda: seen.append(network.nodes[1].executive.services[Ledger.id].decision.lease))
-        history = simulation.run().history
-        network.end()
-        one_active.check(history)
-        return seen[0]
 
-    assert lease_while_the_disk_is_full() == 3.2
+    for nodeid in full:
+        refuse_ledger(network.nodes[nodeid].disk)
+    network.at(9.8, lambda: seen.append(network.nodes[1].executive.services[Ledger.id].decision.lease))
+    history = simulation.run().history
+    network.end()
+    one_active.check(history)
+    assert seen == [lease]
