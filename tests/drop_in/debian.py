@@ -22,6 +22,7 @@ OF_KIND = {
     "corosync": WITH_PACEMAKER,
     "pcs": f"{WITH_PACEMAKER} pcs",
     "patroni": "postgresql patroni python3-etcd",
+    "postgresql": "postgresql resource-agents openssh-server python3 logrotate",
     "nginx": "openssh-server nginx curl python3 logrotate",
     "fresh": "openssh-server iputils-ping",
 }
@@ -65,11 +66,14 @@ mkdir -p "$1/upper" "$1/work" "$1/root"
 mount -t overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" none "$1/root"
 """
 
-# systemd needs its own cgroup hierarchy for its services.
+# systemd needs its own cgroup hierarchy for its services. Pairs of a mount point and a directory follow $3.
 BOOT = f"""\
 {OVERLAY}
 echo "$3" >"$1/root/etc/hostname"
-set -- "$1/root"
+root=$1/root
+shift 3
+while [ $# -gt 0 ]; do mkdir -p "$root$1"; mount --bind "$2" "$root$1"; shift 2; done
+set -- "$root"
 {MOUNTS}
 mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
 exec chroot "$root" env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd
@@ -190,6 +194,8 @@ class DebianMachine:
         self._group = groups / host.name
         self._unshare: subprocess.Popen[bytes] | None = None
         self.init = 0
+        self.shared: Mapping[str, Path] = {}
+        """The directories of the test that the machine sees from its next boot on, by their mount points."""
         directory.mkdir(parents=True)
 
     def __repr__(self) -> str:
@@ -207,6 +213,7 @@ class DebianMachine:
                             *("unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--fork"),
                             *("--kill-child", "sh", "-c", BOOT, "boot"),
                             *(str(self.directory), str(self._below), self.name),
+                            *(str(word) for pair in self.shared.items() for word in pair),
                         ]
                     ),
                 ],
@@ -259,6 +266,10 @@ class DebianMachine:
     def path(self, path: str) -> Path:
         """Return the path on the host of a file of the running machine."""
         return Path(f"/proc/{self.init}/root") / path.lstrip("/")
+
+    def has_halted(self) -> bool:
+        """Return true if process 1 has exited."""
+        return self._unshare is None or self._unshare.poll() is not None
 
     def cut_power(self) -> None:
         """Kill all of the machine's processes at once."""

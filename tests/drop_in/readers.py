@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from aisexec_tools.lab import Network
@@ -32,9 +32,18 @@ class Site:
     """A set of Debian machines on one network, each with the aisexec package file in /root."""
 
     def __init__(
-        self, release: str, directory: Path, names: Sequence[str], package: Path, kind: str = "fresh"
+        self,
+        release: str,
+        directory: Path,
+        names: Sequence[str],
+        package: Path,
+        kind: str = "fresh",
+        shared: Mapping[str, Path] | None = None,
     ) -> None:
-        """Boot the machines. `kind` selects a base image of tests/drop_in/debian.py."""
+        """Boot the machines. `kind` selects a base image of tests/drop_in/debian.py.
+
+        `shared` has directories that all machines see, by their mount points.
+        """
         self.network = Network(prefix(), SUBNET)
         self.machines: dict[str, DebianMachine] = {}
         directory.mkdir(parents=True, exist_ok=True)
@@ -44,6 +53,7 @@ class Site:
             for name in names:
                 host = self.network.add_host(NUMBERS[name])
                 self.machines[name] = DebianMachine(name, host, directory / name, release, kind)
+                self.machines[name].shared = shared or {}
                 self._set_up(self.machines[name], names, package)
         except BaseException:
             self.close()

@@ -1,0 +1,38 @@
+"""No routine command, reboot, power loss or upgrade hurts a database. See docs/internals/year.md."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.drop_in import debian
+from tests.drop_in.deb import package_for, released_package
+from tests.harness.pages import ROOT
+from tests.harness.released import PREVIOUS
+
+SEEDS = (1, 2, 3, 4, 5)
+
+YEAR_TIMEOUT = 2400
+"""Seconds after which a year is ended, which removes its machines."""
+
+
+@pytest.mark.timeout(1800 + len(SEEDS) * YEAR_TIMEOUT)
+def test_a_year_of_administration():
+    """The years run side by side, one for each processor. The timeout includes building the packages."""
+    if reason := debian.missing():
+        pytest.skip(reason)
+    released_package(PREVIOUS)
+    debian.installed("12", "postgresql")
+    environment = {**os.environ, "AISEXEC_DEB_12": str(package_for("12"))}
+
+    def play(seed):
+        words = ["timeout", str(YEAR_TIMEOUT), sys.executable, "-m", "tests.drop_in.year", str(seed)]
+        return subprocess.run(words, cwd=ROOT, env=environment, check=False).returncode
+
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        failed = [seed for seed, status in zip(SEEDS, pool.map(play, SEEDS), strict=True) if status]
+    assert not failed, f"to repeat a year, run: python -m tests.drop_in.year {failed[0]}"

@@ -1,0 +1,110 @@
+"""The table of acts, and of the commands of aisctl that no act uses."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import NamedTuple
+
+from tests.drop_in.year import commands, events
+from tests.drop_in.year.cluster import Cluster
+
+# The longest pause of writes in seconds, without the time of a deliberate stop. docs/internals/year.md has
+# the same table.
+NO_PAUSE = 5.0
+PLANNED = 30.0
+FAILURE = 45.0
+COLD_START = 60.0
+
+
+class Act(NamedTuple):
+    """Something that happens to a healthy cluster, and ends with all that is needed to make it healthy."""
+
+    play: Callable[[Cluster, Random], str | None]
+    """It returns a few words on what it has drawn."""
+    limit: float
+    cause: str = ""
+    """A pattern for the history's entry that explains a long pause."""
+    commands: tuple[str, ...] = ()
+    """The commands of aisctl that it always runs."""
+
+    @property
+    def name(self) -> str:
+        return self.play.__name__
+
+
+def by_root(command: str) -> str:
+    """Return the pattern for an operator's command, which must come with the user."""
+    return f"^({command}).*, by root$"
+
+
+LEFT = "the daemon is shutting down"
+LOST = "left the membership"
+STARTED = "the daemon has started"
+
+ACTS = (
+    Act(commands.restart, PLANNED, by_root("service restart"), ("service restart",)),
+    Act(commands.move, PLANNED, by_root("service move"), ("service move",)),
+    Act(commands.stop_and_start, PLANNED, by_root("service stop"), ("service stop", "service start")),
+    Act(commands.keep_off_a_node, PLANNED, by_root("service stop"), ("service stop", "service start")),
+    Act(commands.standby, PLANNED, by_root("node standby"), ("node standby", "node unstandby")),
+    Act(commands.maintenance, NO_PAUSE, "", ("maintenance",)),
+    Act(commands.change_a_timeout, NO_PAUSE, "", ("config apply",)),
+    Act(commands.add_or_remove_a_step, NO_PAUSE, "", ("config apply",)),
+    Act(commands.change_and_roll_back, NO_PAUSE, "", ("config apply", "config rollback")),
+    Act(commands.change_a_parameter, PLANNED, by_root("config apply"), ("config apply",)),
+    Act(commands.fence, FAILURE, by_root("node fence"), ("node fence-test", "node fence")),
+    Act(commands.add_and_remove_a_node, PLANNED, LEFT, ("node add", "node remove")),
+    Act(commands.back_up, PLANNED, LEFT, ("state backup",)),
+    Act(commands.restore, COLD_START, LEFT, ("state restore",)),
+    Act(
+        commands.use_the_store, NO_PAUSE, "",
+        ("kv put", "kv compare-and-swap", "kv del", "kv lease grant", "kv lease renew", "kv lease revoke"),
+    ),
+    Act(commands.use_a_lock_and_a_queue, NO_PAUSE, "", ("lock run", "queue purge", "queue remove")),
+    Act(commands.renew_certificates, NO_PAUSE, "", ("gateway server-cert", "gateway client-cert")),
+    Act(events.crash_and_clear, FAILURE, "check.* failed", ("service clear", "node clear")),
+    Act(events.reboot, PLANNED, LEFT),
+    Act(events.lose_power, FAILURE, LOST),
+    Act(events.lose_all_power, COLD_START, STARTED),
+    Act(events.start_alone, COLD_START, f"{LOST}|{STARTED}", ("node confirm-off",)),
+    Act(events.restart_the_daemon, NO_PAUSE),
+    Act(events.upgrade, NO_PAUSE),
+)  # fmt: skip
+
+FROM_PREVIOUS_RELEASE = (
+    Act(events.upgrade, NO_PAUSE),
+    Act(events.replace_the_guards, PLANNED, LEFT),
+    ACTS[0],
+    Act(commands.adopt_the_shipped_recipe, PLANNED, by_root("config apply"), ("config apply",)),
+)
+"""The first acts of a year that begins with the previous release, and with the scripts of its page."""
+
+NOT_DRAWN = {
+    "init": "Every year begins with it.",
+    "service promote": "It is marked may_lose_data.",
+    "state go-on": "It is marked may_lose_data.",
+    "lock release": "It can lose data, and asks to confirm that a process hangs, which none does.",
+    "lock purge": "It can lose data, and needs the orphan lock of a C program.",
+}
+"""The commands that change something, with the reason why no act has them."""
+
+CHANGE_NOTHING = (
+    "status", "config check", "config diff", "config import", "service list", "service show", "service why",
+    "service history", "node list", "node what-if", "alert test", "lock list", "queue list", "queue show",
+    "kv status", "kv get", "kv list", "kv watch", "kv lease list", "state status", "state list", "state show",
+    "rehearse", "report", "completion",
+)  # fmt: skip
+
+
+def draw(seed: int, count: int) -> list[Act]:
+    """Return a year's acts. All acts come once, in random order, before any comes again."""
+    random = Random(seed)
+    acts = list(FROM_PREVIOUS_RELEASE if begins_with_previous_release(seed) else ())
+    while len(acts) < count:
+        acts += random.sample(ACTS, len(ACTS))
+    return acts[:count]
+
+
+def begins_with_previous_release(seed: int) -> bool:
+    return seed % 2 == 0

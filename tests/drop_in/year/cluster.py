@@ -1,0 +1,184 @@
+"""The cluster of the year as its operator has it: commands to type, and states to wait for."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from tests.drop_in.deb import released_package
+from tests.drop_in.year import checks
+from tests.drop_in.year.client import Client, Pause
+from tests.drop_in.year.recipe import ADDRESS, Recipe, ask
+from tests.drop_in.year.servers import PAIR, SPARE, TIMEOUT, Servers
+from tests.failover import outlets
+from tests.harness.reader import init_cluster, with_fencing
+from tests.harness.wait import wait_until
+
+CLIENT = 50
+"""The number of the client's host."""
+
+
+class Cluster:
+    """Two servers with the recipe and a client. `commit` names an earlier release to begin with."""
+
+    def __init__(self, directory: Path, package: Path, commit: str, undo: ExitStack) -> None:
+        self.directory = directory
+        self.servers = servers = Servers(directory, package, undo)
+        self.typed: list[str] = []
+        """The arguments of aisctl in the current act."""
+        self.stops: list[Pause] = []
+        """The times in which the operator wanted no writes, or no server had power."""
+        self.backups: list[Path] = []
+        self._diary = undo.enter_context((directory / "commands").open("w", buffering=1))
+        servers.cut_power(SPARE)
+        recipe = Recipe(directory, commit)
+        for name in PAIR:
+            servers.install(name, released_package(commit) if commit else None)
+            recipe.prepare(servers[name])
+        pair = {name: servers[name] for name in PAIR}
+        recipe.create_database(*pair.values())
+        init_cluster(pair, edit=lambda text: with_fencing(text, outlets.NAME))
+        for name in PAIR:
+            self.run(name, "systemctl enable --now --no-block corosync")
+        self.client = Client(self.servers.network.add_host(CLIENT), ADDRESS, directory / "rows")
+        undo.callback(self.client.close)
+        self._recipe = recipe
+
+    def start_database(self) -> None:
+        self.wait(lambda: self.status(PAIR[0]).get("state") == "healthy", "the cluster forms")
+        self.apply(PAIR[0], "amf.conf", self._recipe.amf_conf)
+        self.wait_until_healthy()
+
+    # Commands.
+
+    def run(self, name: str, script: str) -> str:
+        """Run a script that must succeed, and note it in the file `commands`."""
+        print(f"{time.strftime('%T')} {name}# {script}", file=self._diary)
+        output = self.servers[name].run(script, TIMEOUT)
+        self._diary.write(output)
+        return output
+
+    def aisctl(self, name: str, arguments: str) -> str:
+        self.typed.append(arguments)
+        return self.run(name, f"cd /root; aisctl {arguments}")
+
+    def installed(self, name: str, file: str) -> str:
+        return self.servers[name].path(f"/etc/corosync/{file}").read_text()
+
+    def apply(self, name: str, file: str, text: str) -> None:
+        self.servers[name].path(f"/root/{file}").write_text(text)
+        self.aisctl(name, f"config apply --yes {file}")
+
+    @contextmanager
+    def deliberate_stop(self) -> Iterator[None]:
+        """No writes are expected in this block. The command that undoes the stop follows it."""
+        start = time.time()
+        yield
+        self.stops.append(Pause(start, time.time()))
+
+    # Observations.
+
+    def status(self, name: str) -> dict[str, Any]:
+        """Return the node's status, which is empty if its daemon does not answer."""
+        status, output = self.servers[name].call("aisctl status --json 2>/dev/null", TIMEOUT)
+        return json.loads(output) if 0 <= status <= 3 and output.startswith('{\n  "name"') else {}
+
+    def history(self, name: str) -> list[dict[str, Any]]:
+        return json.loads(self.servers[name].run("aisctl service history --json", TIMEOUT))["events"]
+
+    def look_at(self, name: str) -> checks.Seen:
+        machine = self.servers[name]
+        role = ask(machine, "select case when pg_is_in_recovery() then 'replica' else 'primary' end")
+        if role is None and machine.call("pgrep -x postgres")[0] == 0:
+            role = "not answering"
+        has_daemon = machine.call("systemctl is-active corosync")[0] == 0
+        return checks.Seen(has_daemon, self._has_address(name), role or "")
+
+    def _has_address(self, name: str) -> bool:
+        return f" {ADDRESS}/" in self.servers[name].host.ip("address")
+
+    @property
+    def primary(self) -> str:
+        (name,) = filter(self._has_address, self.servers.running())
+        return name
+
+    @property
+    def replica(self) -> str:
+        return other(self.primary)
+
+    def postmaster(self, name: str) -> str:
+        """Return the process id and the start time of the node's PostgreSQL, or "" if it has stopped."""
+        return " ".join(self.servers[name].call("sed -n '1p;3p' /srv/pg/data/postmaster.pid 2>&-")[1].split())
+
+    # Waits.
+
+    def wait(self, condition: Callable[[], object], what: str | Callable[[], str], poll: float = 1.0) -> None:
+        def holds() -> object:
+            assert not self.servers.fenced, f"the cluster has fenced {self.servers.fenced}, which was running"
+            return condition()
+
+        wait_until(holds, TIMEOUT, what, poll)
+
+    def wait_for_write(self) -> None:
+        now = time.time()
+        self.wait(lambda: self.client.last_write() > now, "writes resume", poll=0.2)
+
+    def wait_for_state(self, *states: str) -> None:
+        """Wait until db is in one of these states for all daemons, and their status agrees with the machines.
+
+        A healthy service also needs a healthy cluster.
+        """
+        problem = ""
+
+        def find_problem() -> str:
+            machines = {name: self.look_at(name) for name in self.servers.running()}
+            for name in (name for name, seen in machines.items() if seen.has_daemon):
+                status = self.status(name)
+                service = next((one for one in status.get("services", ()) if one["name"] == "db"), None)
+                if service is None or service["in_transition"] or service["state"] not in states:
+                    return f"db is {' or '.join(states)} for {name}, which says {service}"
+                if states == ("healthy",) and status["state"] != "healthy":
+                    return f"the cluster is healthy for {name}, which says {status['summary']!r}"
+                if found := checks.disagreement(status, machines):
+                    return found
+            return "" if any(seen.has_daemon for seen in machines.values()) else "a daemon runs"
+
+        def is_reached() -> bool:
+            nonlocal problem
+            problem = find_problem()
+            return not problem
+
+        self.wait(is_reached, lambda: problem)
+
+    def wait_until_degraded(self) -> None:
+        """Wait until the database takes writes without being able to fail over, and check its rows."""
+        self.wait_for_write()
+        self.wait_for_state("degraded")
+        self._check_rows()
+
+    def wait_until_healthy(self) -> None:
+        """Wait until the database takes writes and can fail over, and check its rows."""
+        self.wait_for_write()
+        # This is only to ask for the status less often, which takes much more processor time.
+        self.wait(self._has_synchronous_replica, "a replica is synchronous", poll=0.5)
+        self.wait_for_state("healthy")
+        self._check_rows()
+
+    def _has_synchronous_replica(self) -> bool:
+        query = "select 1 from pg_stat_replication where sync_state = 'sync'"
+        return any(ask(self.servers[name], query) for name in self.servers.running())
+
+    def _check_rows(self) -> None:
+        self.wait_for_write()
+        acknowledged = self.client.rows()
+        stored = ask(self.servers[self.primary], "select n from numbers")
+        assert stored is not None, "the primary does not answer"
+        checks.check_rows(acknowledged, map(int, stored.split()))
+
+
+def other(name: str) -> str:
+    return PAIR[1 - PAIR.index(name)]

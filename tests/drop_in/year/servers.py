@@ -1,0 +1,92 @@
+"""The machines of the year, with their power outlets."""
+
+from __future__ import annotations
+
+import shutil
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.drop_in.debian import DebianMachine
+from tests.drop_in.readers import Site, file_name
+from tests.failover import outlets
+from tests.harness.wait import wait_until
+
+PAIR = ("alpha", "beta")
+SPARE = "gamma"
+"""The machine that is on only while an act tries it as a third node."""
+
+TIMEOUT = 180.0
+"""Seconds after which a command or a wait counts as hung. The limits of pauses are in acts.py."""
+
+OUTLETS = "/mnt/outlets"
+"""Where the machines see the files through which their fence agent reaches the outlets, and nothing else."""
+
+
+class Servers:
+    """Three Debian machines with PostgreSQL and the resource agents."""
+
+    def __init__(self, directory: Path, package: Path, undo: ExitStack) -> None:
+        self.package = f"/root/{file_name(package)}"
+        self.fenced: list[str] = []
+        """The machines that the outlets have switched off while they were running."""
+        self._power = threading.RLock()
+        self._outlets = outlets.Outlets(directory / "outlets", (*PAIR, SPARE), self._fence)
+        shared = {OUTLETS: self._outlets.directory}
+        site = Site("12", directory, (*PAIR, SPARE), package, "postgresql", shared)
+        undo.callback(site.close)
+        undo.enter_context(self._outlets)
+        self.network = site.network
+        self._machines = site.machines
+        for machine in self._machines.values():
+            agent = machine.path(f"/usr/sbin/{outlets.NAME}")
+            agent.write_text(outlets.AGENT.replace("PLACE", OUTLETS))
+            agent.chmod(0o755)
+
+    def __getitem__(self, name: str) -> DebianMachine:
+        return self._machines[name]
+
+    def running(self) -> list[str]:
+        return [name for name, machine in self._machines.items() if machine.init]
+
+    def install(self, name: str, package: Path | None = None) -> None:
+        """Install the package under test, also over itself, or else the given package."""
+        if package:
+            shutil.copy(package, self[name].path("/root/other.deb"))
+        self[name].run(f"dpkg --install {'/root/other.deb' if package else self.package}", TIMEOUT)
+
+    def cut_power(self, *names: str) -> None:
+        """Switch machines off. They are disconnected first, so that their kernel closes no connection."""
+        with self._power:
+            for name in names:
+                self.network.unplug(self._number(name))
+            for name in names:
+                self[name].cut_power()
+
+    def shut_down(self, name: str) -> None:
+        """Let systemd stop all units. A reboot ends only the machine's process namespace."""
+        self[name].call("systemctl reboot")
+        wait_until(self[name].has_halted, TIMEOUT, f"{name} shuts down", poll=0.1)
+        self.cut_power(name)
+
+    def switch_on(self, name: str) -> None:
+        """Boot a machine. Its network namespace has outlived it, so the old addresses are removed."""
+        with self._power:
+            host = self[name].host
+            host.ip("-4", "address", "flush", "dev", "eth0")
+            host.ip("address", "add", f"{host.address}/24", "dev", "eth0")
+            self._outlets.switch_on(name)
+            self.network.plug_in(self._number(name))
+            self[name].boot()
+
+    def is_outlet_off(self, name: str) -> bool:
+        return self._outlets.switched_off(name)
+
+    def _fence(self, name: str) -> None:
+        with self._power:
+            if self[name].init:
+                self.fenced.append(name)
+            self.cut_power(name)
+
+    def _number(self, name: str) -> int:
+        return int(self[name].host.address.rpartition(".")[2])
