@@ -162,7 +162,7 @@ class Cluster:
 
     def wait_until_healthy(self) -> None:
         """Wait until the database takes writes and can fail over, and check its rows."""
-        self.wait_for_write()
+        self._check_rows()  # After a loss, the replica may never catch up.
         # This is only to ask for the status less often, which takes much more processor time.
         self.wait(self._has_synchronous_replica, "a replica is synchronous", poll=0.5)
         self.wait_for_state("healthy")
@@ -175,9 +175,14 @@ class Cluster:
     def _check_rows(self) -> None:
         self.wait_for_write()
         acknowledged = self.client.rows()
-        stored = ask(self.servers[self.primary], "select n from numbers")
-        assert stored is not None, "the primary does not answer"
-        checks.check_rows(acknowledged, map(int, stored.split()))
+        stored = wait_until(self._stored_rows, TIMEOUT, "the primary answers", poll=0.5)
+        checks.check_rows(acknowledged, stored)
+
+    def _stored_rows(self) -> list[int]:
+        """Return the rows on the node with the address. There are none while no such node answers."""
+        for name in filter(self._has_address, self.servers.running()):
+            return [int(row) for row in (ask(self.servers[name], "select n from numbers") or "").split()]
+        return []
 
 
 def other(name: str) -> str:
