@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 from shlex import quote
@@ -22,7 +22,7 @@ from aisexec_tools.amf.admin_commands import COMMAND_TIMEOUT, CONNECT_TIMEOUT, i
 from aisexec_tools.common.health import NodeHealth, read_health
 from libais import amf_admin
 from libais.amf_admin import Entity, HaState, Operation, RefusedError, Row
-from libais.errors import CsError, CsException, NotExistError
+from libais.errors import CsError, CsException, InvalidParamError, NotExistError, TryAgainError
 
 COMPLETION_TIMEOUT: Final = 1.0
 """Seconds that a press of the tab key waits for the daemon."""
@@ -167,6 +167,27 @@ class Request:
                 " (--timeout). The cluster continues with it; see `aisctl status`",
                 details={"changed": self.changed},
             )
+
+    def wait_until_active(self, services: Sequence[Row]) -> None:
+        """Wait until the services run, or the cluster has nothing more to do for those that do not.
+
+        No action runs while replicas compare their data, so only the health shows that a promotion is coming.
+        """
+
+        def is_over(rows: Sequence[Row]) -> bool:
+            down = {one.label for one in services if not active_nodes(rows, one.name)}
+            return not down or (is_settled(rows) and not self._is_in_transition(down))
+
+        if self.waits and not wait_for(self._amf, is_over, self._until):
+            self.wait(is_settled)  # The caller explains a service for which nothing happens.
+
+    def _is_in_transition(self, labels: Container[str]) -> bool:
+        try:
+            return any(one.in_transition for one in self._amf.health().services if one.name in labels)
+        except TryAgainError:
+            return True
+        except InvalidParamError:  # the daemon is too old to report its health
+            return False
 
     def finish(self, text: str, **details: object) -> int:
         """Print the result. `text` describes the state that the command has led to."""

@@ -20,7 +20,6 @@ from aisexec_tools.aisctl.entities import (
     find_host,
     find_node,
     find_service,
-    is_settled,
     short_name,
     waiting_options,
 )
@@ -64,18 +63,18 @@ def standby(node: str, no_wait: bool, timeout: float) -> int:
     with connect() as amf:
         rows = amf.entities()
         host = find_host(rows, node)
-        moving = {row.name: row.label for row in _assignments(rows, host) if row.role == HaState.ACTIVE}
+        moving = [row for row in _assignments(rows, host) if row.role == HaState.ACTIVE]
         request = Request(amf, host.label, no_wait, timeout)
         if host.admin != Admin.LOCKED_INSTANTIATION:
             request.send(Operation.LOCK, host.name)
         if no_wait:
             return request.finish(f"{host.label} is on standby.")
-        request.wait(lambda rows: is_settled(rows) or all(active_nodes(rows, name) for name in moving))
+        request.wait_until_active(moving)
         rows = amf.entities()
         if left := _assignments(rows, host):
             text = f"{host.label} is on standby, but {left[0].label} has not left it."
             raise CommandError(f"{text}\n{amf.why(left[0].name)}", details={"changed": request.changed})
-        nodes = {label: active_nodes(rows, name) for name, label in moving.items()}
+        nodes = {one.label: active_nodes(rows, one.name) for one in moving}
         for label in (label for label, where in nodes.items() if not where):
             output.warn(f"{label} is not running any more; see `aisctl service why {label}`")
         moved = [f"{label} runs on {', '.join(where)}." for label, where in nodes.items() if where]

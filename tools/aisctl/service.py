@@ -154,7 +154,7 @@ def _finish_running(amf: Handle, request: Request, services: Sequence[Row]) -> i
     """Report where the services run. Fail if the cluster has nothing more to do and one does not run."""
     if not request.waits:
         return request.finish("Nothing had to be done.")
-    request.wait(lambda rows: is_settled(rows) or all(active_nodes(rows, one.name) for one in services))
+    request.wait_until_active(services)
     rows = amf.entities()
     nodes = {one.label: active_nodes(rows, one.name) for one in services}
     for one in services:
